@@ -15,7 +15,8 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -23,8 +24,8 @@ import (
 )
 
 // small is a log of sixteen little files.
-func small(w servicetest.World) servicetest.Options {
-	return servicetest.Options{World: w, FileSize: 64 << 10, Budget: 1 << 20}
+func small() nodetest.Options {
+	return nodetest.Options{Tune: nodetest.SmallLog(1<<20, 64<<10)}
 }
 
 // acked is what was acknowledged at a moment.
@@ -41,79 +42,79 @@ func contains(t *testing.T, moment string, got, values []string) {
 
 // Rows: T1, T3, B58, B74
 func TestT1_CrashAtEveryStepOfArchiving(t *testing.T) {
-	r := newRecorder(t)
-	var mu sync.Mutex
-	var now acked
-	r.note = func() any {
-		mu.Lock()
-		defer mu.Unlock()
-		return acked{slices.Clone(now.stored), slices.Clone(now.archived)}
-	}
-	n := servicetest.Start(t, small(r.world()))
-	id := n.Create("logs/app")
-	n.Append(id, "first")
-	now.stored = []string{"first"}
-	r.record(true)
-	for i := range 3 {
-		a, b := fmt.Sprintf("stored %d", i), fmt.Sprintf("archived %d", i)
-		n.Append(id, a)
-		mu.Lock()
-		now.stored = append(now.stored, a)
-		mu.Unlock()
-		n.Archive(id, b)
-		mu.Lock()
-		now.stored = append(now.stored, b)
-		now.archived = slices.Clone(now.stored)
-		mu.Unlock()
-	}
-	if err := n.Broker.Checkpoint(n.Context()); err != nil { // what was dropped is recycled
-		t.Fatal(err)
-	}
-	pictures := r.pictures()
-	t.Logf("%d moments", len(pictures))
-	if len(pictures) < 20 {
-		t.Fatalf("only %d moments", len(pictures))
-	}
-	n.Kill()
-	for _, p := range pictures {
-		was := p.note.(acked)
-		// Every disk is lost: the bucket alone has what was acknowledged with archive.
-		w := p.world()
-		w.FS, w.Bucket = vfstest.NewMem(3), copyBucket(t, p.bucket)
-		m := servicetest.Start(t, small(w))
-		row, err := m.Catalog.Shard(m.Context(), id)
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecorder(t)
+		var mu sync.Mutex
+		var now acked
+		r.note = func() any {
+			mu.Lock()
+			defer mu.Unlock()
+			return acked{slices.Clone(now.stored), slices.Clone(now.archived)}
+		}
+		n := r.start(small())
+		id := n.Create("logs/app")
+		n.Append(id, "first")
+		now.stored = []string{"first"}
+		r.record(true)
+		for i := range 3 {
+			a, b := fmt.Sprintf("stored %d", i), fmt.Sprintf("archived %d", i)
+			n.Append(id, a)
+			mu.Lock()
+			now.stored = append(now.stored, a)
+			mu.Unlock()
+			n.Archive(id, b)
+			mu.Lock()
+			now.stored = append(now.stored, b)
+			now.archived = slices.Clone(now.stored)
+			mu.Unlock()
+		}
+		if err := n.Broker.Checkpoint(n.Cluster().Context()); err != nil { // what was dropped is recycled
 			t.Fatal(err)
 		}
-		if _, err := m.Broker.Abandon(m.Context(), id, []meta.StorageID{row.Members[0].Storage}, false); err != nil {
-			t.Fatalf("crash before %s, all disks lost: %v", p.before, err)
+		pictures := r.pictures()
+		t.Logf("%d moments", len(pictures))
+		if len(pictures) < 20 {
+			t.Fatalf("only %d moments", len(pictures))
 		}
-		contains(t, p.before+", all disks lost", m.Read(id, 0), was.archived)
-		m.Append(id, "after")
-		m.Kill()
-		// The disk is there: nothing acknowledged is missing, before anything more
-		// reaches the bucket and after.
-		m = servicetest.Start(t, small(p.world()))
-		stop := m.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Before: bucket.ErrUnavailable})
-		contains(t, p.before, m.Read(id, 0), was.stored)
-		stop()
-		m.Archive(id, "after")
-		got := m.Read(id, 0)
-		contains(t, p.before, got, was.stored)
-		if len(got) != int(tail(m, id)) || got[len(got)-1] != "after" {
-			t.Errorf("crash before %s: %d records, tail %d", p.before, len(got), tail(m, id))
+		n.Kill()
+		for _, p := range pictures {
+			was := p.note.(acked)
+			// Every disk is lost: the bucket alone has what was acknowledged with archive.
+			m := p.withoutDisk(t).start(t, small())
+			row, err := m.Catalog.Shard(m.Cluster().Context(), id)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := m.Broker.Abandon(m.Cluster().Context(), id, []meta.StorageID{row.Members[0].Storage}, false); err != nil {
+				t.Fatalf("crash before %s, all disks lost: %v", p.before, err)
+			}
+			contains(t, p.before+", all disks lost", m.Read(id, 0), was.archived)
+			m.Append(id, "after")
+			m.Kill()
+			// The disk is there: nothing acknowledged is missing, before anything more
+			// reaches the bucket and after.
+			m = p.start(t, small())
+			stop := m.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Before: bucket.ErrUnavailable})
+			contains(t, p.before, m.Read(id, 0), was.stored)
+			stop()
+			m.Archive(id, "after")
+			got := m.Read(id, 0)
+			contains(t, p.before, got, was.stored)
+			if len(got) != int(tail(m, id)) || got[len(got)-1] != "after" {
+				t.Errorf("crash before %s: %d records, tail %d", p.before, len(got), tail(m, id))
+			}
+			m.Kill()
 		}
-		m.Kill()
-	}
+	})
 }
 
 // begin sends a batch at level archive without waiting; the channel gets its outcome.
-func begin(n *servicetest.Node, id meta.ShardID, b []byte) <-chan error {
-	n.T.Helper()
+func begin(n *nodetest.Node, id meta.ShardID, b []byte) <-chan error {
+	n.Cluster().T.Helper()
 	answered := make(chan error, 1)
-	err := n.Broker.Append(n.Context(), id, broker.Append{Batch: b, Level: replica.Archive}, func(_ broker.Result, err error) { answered <- err })
+	err := n.Broker.Append(n.Cluster().Context(), id, broker.Append{Batch: b, Level: replica.Archive}, func(_ broker.Result, err error) { answered <- err })
 	if err != nil {
-		n.T.Fatal(err)
+		n.Cluster().T.Fatal(err)
 	}
 	return answered
 }
@@ -121,18 +122,19 @@ func begin(n *servicetest.Node, id meta.ShardID, b []byte) <-chan error {
 // betweenMarkAndManifest reads everything while the manifest of a committed mark is
 // on its way.
 func betweenMarkAndManifest(t *testing.T, twins broker.Twins) error {
-	n := servicetest.Start(t, servicetest.Options{Twins: twins})
+	c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly}, Tune: brokertest.Mutated(twins)})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "manifests/"})
 	defer hold.Release()
-	answered := begin(n, id, servicetest.Batch(batch.NoProducer(), "a", "b"))
+	answered := begin(n, id, nodetest.Batch(batch.NoProducer(), "a", "b"))
 	<-hold.Arrived()
 	select {
 	case err := <-answered:
 		return fmt.Errorf("answered before its manifest is written: %v", err)
 	default:
 	}
-	values, err := n.TryRead(n.Context(), id, 0)
+	values, err := n.TryRead(c.Context(), id, 0)
 	if err != nil {
 		return err
 	}
@@ -160,21 +162,22 @@ func TestT1_TwinDropAtMark(t *testing.T) {
 func TestB70_IdleStreamIsPublishedAfterACrash(t *testing.T) {
 	for _, folder := range []string{"streams/", "manifests/"} {
 		t.Run("before "+folder, func(t *testing.T) {
-			n := servicetest.Start(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: time.Second}})
+			c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, "--segment-age=1s"}})
+			n := c.Nodes[0]
 			id := n.Create("logs/app")
 			hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: folder})
-			begin(n, id, servicetest.Batch(batch.NoProducer(), "a"))
+			begin(n, id, nodetest.Batch(batch.NoProducer(), "a"))
 			<-hold.Arrived()
-			disk := n.Disk().CrashClone(vfstest.CrashOptions{})
+			disk := n.Disk.CrashClone(vfstest.CrashOptions{})
 			n.Kill()
 			hold.Release()
-			n.Restart(disk) // and nobody asks for anything
-			n.Eventually("the record in a manifest", func() bool {
-				d, err := n.Broker.Describe(n.Context(), id)
+			n.StartOn(disk) // and nobody asks for anything
+			c.Eventually("the record in a manifest", func() bool {
+				d, err := n.Broker.Describe(c.Context(), id)
 				return err == nil && d.Archive != nil && d.Archive.NextOffset == 1
 			})
 			lost := lost(n, id)
-			if _, err := n.Broker.Abandon(n.Context(), id, lost, false); err != nil {
+			if _, err := n.Broker.Abandon(c.Context(), id, lost, false); err != nil {
 				t.Fatal(err)
 			}
 			want(t, n.Read(id, 0), "a")
@@ -184,22 +187,27 @@ func TestB70_IdleStreamIsPublishedAfterACrash(t *testing.T) {
 
 // What is archived already costs an idle stream nothing after a restart.
 func TestIdleArchivedStreamIsNotLedAfterARestart(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: time.Second}})
-	idle, busy := n.Create("logs/idle"), n.Create("logs/busy")
-	n.Archive(idle, "a")
-	n.Append(busy, "b")
-	n.Restart(stops["clean stop"](n))
-	before, err := n.Catalog.Shard(n.Context(), idle)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The scheduler comes by both at the same time: when one is archived, the other
-	// was looked at.
-	n.Eventually("the busy stream's manifest", func() bool { return len(n.Keys("manifests/"+busy.Key())) > 0 })
-	if after, _ := n.Catalog.Shard(n.Context(), idle); after.Epoch != before.Epoch {
-		t.Fatalf("epoch %d after %d", after.Epoch, before.Epoch)
-	}
-	want(t, n.Read(idle, 0), "a")
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{"--segment-age=1s"}})
+		n := c.Nodes[0]
+		idle, busy := n.Create("logs/idle"), n.Create("logs/busy")
+		n.Archive(idle, "a")
+		n.Append(busy, "b")
+		c.Must(n.Broker.Checkpoint(c.Context()))
+		n.Kill() // A graceful stop would archive the busy stream.
+		n.Start()
+		before, err := n.Catalog.Shard(c.Context(), idle)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// The scheduler comes by both at the same time: when one is archived, the other
+		// was looked at.
+		brokertest.AwaitArchived(n, time.Minute, busy)
+		if after, _ := n.Catalog.Shard(c.Context(), idle); after.Epoch != before.Epoch {
+			t.Fatalf("epoch %d after %d", after.Epoch, before.Epoch)
+		}
+		want(t, n.Read(idle, 0), "a")
+	})
 }
 
 // What the log dropped before a crash is dropped again after it, without waiting
@@ -207,13 +215,14 @@ func TestIdleArchivedStreamIsNotLedAfterARestart(t *testing.T) {
 //
 // Rows: W5
 func TestW5_DroppedBeforeACrashIsDroppedAfterIt(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	n := nodetest.StartNode(t, nodetest.Options{})
 	id := n.Create("logs/app")
 	n.Archive(id, strings.Repeat("a", 500<<10))
 	for range 1100 { // the commit mark goes into the log every 1024 commits
 		n.Append(id, "b")
 	}
-	n.Restart(stops["killed"](n))
+	stops["killed"](n)
+	n.Start()
 	for _, tail := range n.Broker.Log().Tails() {
 		if tail.ID == id && tail.Bytes > 400<<10 {
 			t.Errorf("the log keeps %d bytes, what is archived included", tail.Bytes)
@@ -223,20 +232,21 @@ func TestW5_DroppedBeforeACrashIsDroppedAfterIt(t *testing.T) {
 
 // A failed upload is not skipped by a later one.
 func TestB74_FailedUploadIsNotSkipped(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly}})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	n.Archive(id, "a")
 	stop := n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Times: -1, After: bucket.ErrUnknown}) // each may be there
-	begin(n, id, servicetest.Batch(batch.NoProducer(), "b"))
+	begin(n, id, nodetest.Batch(batch.NoProducer(), "b"))
 	n.Append(id, "c")
-	n.Eventually("an upload given up", func() bool { return len(n.Keys("streams/")) > 2 })
-	disk := n.Disk().CrashClone(vfstest.CrashOptions{})
+	c.Eventually("an upload given up", func() bool { return len(c.Keys("streams/")) > 2 })
+	disk := n.Disk.CrashClone(vfstest.CrashOptions{})
 	n.Kill()
 	stop()
-	n.Restart(disk)
+	n.StartOn(disk)
 	n.Archive(id, "d")
 	want(t, n.Read(id, 0), "a", "b", "c", "d")
-	if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+	if _, err := n.Broker.Abandon(c.Context(), id, lost(n, id), false); err != nil {
 		t.Fatal(err)
 	}
 	want(t, n.Read(id, 0), "a", "b", "c", "d")
@@ -244,54 +254,57 @@ func TestB74_FailedUploadIsNotSkipped(t *testing.T) {
 
 // Rows: T7
 func TestT7_SweepBetweenEveryTwoSteps(t *testing.T) {
-	r := newRecorder(t)
-	n := servicetest.Start(t, small(r.world()))
-	id := n.Create("logs/app")
-	n.Archive(id, "a")
-	r.record(true)
-	n.Archive(id, "b")
-	pictures := r.pictures()
-	n.Kill()
-	for _, p := range pictures {
-		m := servicetest.Start(t, small(p.world()))
-		// The new leader sweeps before it settles, while it does, and after.
-		hold := m.Faults.Hold(fault.Fault{Op: fault.Put, Key: "manifests/"})
-		if _, err := m.Broker.Lead(m.Context(), id); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecorder(t)
+		n := r.start(small().WithFlags(segmentsOnly, shortGrace))
+		id := n.Create("logs/app")
+		n.Archive(id, "a")
+		r.record(true)
+		n.Archive(id, "b")
+		pictures := r.pictures()
+		n.Kill()
+		for _, p := range pictures {
+			m := p.start(t, small().WithFlags(segmentsOnly, shortGrace))
+			// The new leader sweeps before it settles, while it does, and after.
+			hold := m.Faults.Hold(fault.Fault{Op: fault.Put, Key: "manifests/"})
+			if _, err := m.Broker.Lead(m.Cluster().Context(), id); err != nil {
+				t.Fatal(err)
+			}
+			if err := m.Broker.Sweep(m.Cluster().Context(), id); err != nil {
+				t.Fatalf("crash before %s: %v", p.before, err)
+			}
+			answered := begin(m, id, nodetest.Batch(batch.NoProducer(), "c"))
+			<-hold.Arrived()
+			if err := m.Broker.Sweep(m.Cluster().Context(), id); err != nil {
+				t.Fatalf("crash before %s: %v", p.before, err)
+			}
+			hold.Release()
+			if err := <-answered; err != nil {
+				t.Fatal(err)
+			}
+			if err := m.Broker.Sweep(m.Cluster().Context(), id); err != nil {
+				t.Fatalf("crash before %s: %v", p.before, err)
+			}
+			got := m.Read(id, 0)
+			if _, err := m.Broker.Abandon(m.Cluster().Context(), id, lost(m, id), false); err != nil {
+				t.Fatal(err)
+			}
+			want(t, m.Read(id, 0), got...)
+			contains(t, p.before, got, []string{"a", "c"})
+			// Nothing is left that no manifest names.
+			segments := m.Cluster().Keys("streams/")
+			if len(segments) > len(got) {
+				t.Errorf("crash before %s: %d segments for %q", p.before, len(segments), got)
+			}
+			m.Kill()
 		}
-		if err := m.Broker.Sweep(m.Context(), id); err != nil {
-			t.Fatalf("crash before %s: %v", p.before, err)
-		}
-		answered := begin(m, id, servicetest.Batch(batch.NoProducer(), "c"))
-		<-hold.Arrived()
-		if err := m.Broker.Sweep(m.Context(), id); err != nil {
-			t.Fatalf("crash before %s: %v", p.before, err)
-		}
-		hold.Release()
-		if err := <-answered; err != nil {
-			t.Fatal(err)
-		}
-		if err := m.Broker.Sweep(m.Context(), id); err != nil {
-			t.Fatalf("crash before %s: %v", p.before, err)
-		}
-		got := m.Read(id, 0)
-		if _, err := m.Broker.Abandon(m.Context(), id, lost(m, id), false); err != nil {
-			t.Fatal(err)
-		}
-		want(t, m.Read(id, 0), got...)
-		contains(t, p.before, got, []string{"a", "c"})
-		// Nothing is left that no manifest names.
-		segments := m.Keys("streams/")
-		if len(segments) > len(got) {
-			t.Errorf("crash before %s: %d segments for %q", p.before, len(segments), got)
-		}
-		m.Kill()
-	}
+	})
 }
 
 // Rows: T12
 func TestT12_ManifestHoldsTheStateOfItsEnd(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly}})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	p := producer(8)
 	hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/"})
@@ -304,7 +317,7 @@ func TestT12_ManifestHoldsTheStateOfItsEnd(t *testing.T) {
 	if err := <-answered; err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+	if _, err := n.Broker.Abandon(c.Context(), id, lost(n, id), false); err != nil {
 		t.Fatal(err)
 	}
 	want(t, n.Read(id, 0), "a")
@@ -321,13 +334,14 @@ func TestT12_ManifestHoldsTheStateOfItsEnd(t *testing.T) {
 func TestT5_MissingObjectIsNamedAndTheRestReads(t *testing.T) {
 	for _, damage := range []string{"missing", "corrupt"} {
 		t.Run(damage, func(t *testing.T) {
-			n := servicetest.Start(t, servicetest.Options{})
+			c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly}})
+			n := c.Nodes[0]
 			id := n.Create("logs/app")
 			for _, v := range []string{"a", "b", "c"} {
 				n.Archive(id, v)
 			}
 			key := ""
-			for _, k := range n.Keys("streams/") {
+			for _, k := range c.Keys("streams/") {
 				if s, err := tiering.ParseSegmentKey(k); err != nil {
 					t.Fatal(err)
 				} else if key == "" || s.Base > 1 && len(key) > 0 {
@@ -338,13 +352,13 @@ func TestT5_MissingObjectIsNamedAndTheRestReads(t *testing.T) {
 				}
 			}
 			if damage == "missing" {
-				if err := n.Bucket.Delete(n.Context(), []string{key}); err != nil {
+				if err := c.Bucket.Delete(c.Context(), []string{key}); err != nil {
 					t.Fatal(err)
 				}
 			} else {
 				n.Faults.Inject(fault.Fault{Op: fault.Get, Key: key, Times: -1, Corrupt: true})
 			}
-			r, err := n.Broker.Reads().Open(n.Context(), id)
+			r, err := n.Broker.Reads().Open(c.Context(), id)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -352,7 +366,7 @@ func TestT5_MissingObjectIsNamedAndTheRestReads(t *testing.T) {
 			var bad *tiering.DamagedError
 			at, read := meta.Offset(0), 0
 			for at < 3 {
-				p, err := r.Read(n.Context(), at, 1)
+				p, err := r.Read(c.Context(), at, 1)
 				switch {
 				case err == nil:
 					at, read = p.Next, read+len(p.Entries)
@@ -378,7 +392,8 @@ func TestT5_MissingObjectIsNamedAndTheRestReads(t *testing.T) {
 // Rows: T11
 func TestT11_ColdReadAsksTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly}})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		for i := range 5 {
 			n.Archive(id, fmt.Sprint(i))
@@ -389,7 +404,7 @@ func TestT11_ColdReadAsksTwice(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.Faults.ResetCounts()
-		r, err := n.Broker.Reads().OpenAt(n.Context(), id, 0)
+		r, err := n.Broker.Reads().OpenAt(c.Context(), id, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -398,7 +413,7 @@ func TestT11_ColdReadAsksTwice(t *testing.T) {
 			t.Errorf("%d listings and %d manifests to open a reader", lists, loads)
 		}
 		n.Faults.ResetCounts()
-		p, err := r.Read(n.Context(), 2, 1)
+		p, err := r.Read(c.Context(), 2, 1)
 		if err != nil || len(p.Entries) != 1 || !p.Cold || p.Entries[0].Offset != 2 {
 			t.Fatalf("page %+v, %v", p, err)
 		}
@@ -410,22 +425,23 @@ func TestT11_ColdReadAsksTwice(t *testing.T) {
 
 // Settings that change reach the archiver of a running stream, and the marks.
 func TestChangedSettingsReachTheArchiver(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly}})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	n.Append(id, "a")
-	if _, err := n.Catalog.UpdateStream(n.Context(), id.Stream, catalog.StreamConfig{SegmentAge: time.Second}, 0); err != nil {
+	if _, err := n.Catalog.UpdateStream(c.Context(), id.Stream, catalog.StreamConfig{SegmentAge: time.Second}, 0); err != nil {
 		t.Fatal(err)
 	}
 	n.Broker.Streams().Forget(id.Stream)
-	if _, err := n.Broker.Streams().Get(n.Context(), id.Stream, 0); err != nil {
+	if _, err := n.Broker.Streams().Get(c.Context(), id.Stream, 0); err != nil {
 		t.Fatal(err)
 	}
-	n.Eventually("a manifest", func() bool { return len(n.Keys("manifests/")) > 0 })
-	d, err := n.Broker.Describe(n.Context(), id)
+	c.Eventually("a manifest", func() bool { return len(c.Keys("manifests/")) > 0 })
+	d, err := n.Broker.Describe(c.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
-	row, err := n.Catalog.Stream(n.Context(), id.Stream)
+	row, err := n.Catalog.Stream(c.Context(), id.Stream)
 	if err != nil || string(d.Archive.Row) != string(catalog.EncodeStream(row)) {
 		t.Fatalf("the manifest carries the row %s, want %s, %v", d.Archive.Row, catalog.EncodeStream(row), err)
 	}
@@ -433,20 +449,21 @@ func TestChangedSettingsReachTheArchiver(t *testing.T) {
 
 // Appends that change nothing leave no manifests behind.
 func TestDuplicatesAndRefusalsAreNotArchived(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: time.Second}})
+	c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, "--segment-age=1s"}})
+	n := c.Nodes[0]
 	id, other := n.Create("logs/app"), n.Create("logs/other")
 	p := producer(3)
 	first := p.next("a")
 	if err := <-begin(n, id, slices.Clone(first)); err != nil {
 		t.Fatal(err)
 	}
-	count := len(n.Keys("manifests/" + id.Key()))
+	count := len(c.Keys("manifests/" + id.Key()))
 	for range 10 {
 		if err := <-begin(n, id, slices.Clone(first)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.Send(n.Context(), id, broker.Append{
-			Batch:      servicetest.Batch(batch.NoProducer(), "x"),
+		if _, err := n.Send(c.Context(), id, broker.Append{
+			Batch:      nodetest.Batch(batch.NoProducer(), "x"),
 			Level:      replica.Archive,
 			Conditions: broker.Conditions{ExpectedOffset: new(meta.Offset)},
 		}); err == nil {
@@ -454,8 +471,8 @@ func TestDuplicatesAndRefusalsAreNotArchived(t *testing.T) {
 		}
 	}
 	n.Append(other, "b") // archived by age: the scheduler came by both
-	n.Eventually("the other's manifest", func() bool { return len(n.Keys("manifests/"+other.Key())) > 0 })
-	if got := len(n.Keys("manifests/" + id.Key())); got != count {
+	c.Eventually("the other's manifest", func() bool { return len(c.Keys("manifests/"+other.Key())) > 0 })
+	if got := len(c.Keys("manifests/" + id.Key())); got != count {
 		t.Fatalf("%d manifests, want %d", got, count)
 	}
 }
@@ -469,23 +486,24 @@ func TestOneArchivedAppendSealsOnce(t *testing.T) {
 			time.Sleep(time.Millisecond) // as disks do, so that something is always on its way
 		}
 	}, nil)
-	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: faults}})
+	c := nodetest.Start(t, nodetest.Options{Tune: nodetest.OnDisk(faults)})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	var producers sync.WaitGroup
 	for i := range 16 {
 		producers.Go(func() {
 			for j := range 40 {
-				if _, err := send(n, id, servicetest.Batch(batch.NoProducer(), fmt.Sprint(i, j))); err != nil {
+				if _, err := send(n, id, nodetest.Batch(batch.NoProducer(), fmt.Sprint(i, j))); err != nil {
 					t.Error(err)
 				}
 			}
 		})
 	}
-	n.Eventually("some records", func() bool { return tail(n, id) > 50 })
+	c.Eventually("some records", func() bool { return tail(n, id) > 50 })
 	n.Archive(id, "archived")
 	producers.Wait()
 	n.Append(id, "last")
-	if got := len(n.Keys("manifests/")); got > 3 {
+	if got := len(c.Keys("manifests/")); got > 3 {
 		t.Fatalf("%d manifests for one append at level archive", got)
 	}
 	if got := len(n.Read(id, 0)); got != 16*40+2 {

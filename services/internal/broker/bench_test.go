@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // Benchmarks print what a machine's speed does not change much: figures beside the
@@ -18,5 +18,5 @@ func sized(bytes int) []byte {
 	for i := range values {
 		values[i] = strings.Repeat("v", min(bytes, record))
 	}
-	return servicetest.Batch(batch.NoProducer(), values...)
+	return nodetest.Batch(batch.NoProducer(), values...)
 }

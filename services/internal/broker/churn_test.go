@@ -15,13 +15,13 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // churn does everything that a broker can be asked, on a few names, from many sides.
 type churn struct {
 	t *testing.T
-	n *servicetest.Node
+	n *nodetest.Node
 
 	mu      sync.Mutex
 	living  map[string]meta.ShardID
@@ -50,7 +50,7 @@ func (c *churn) pick(r *rand.Rand) (name string, id meta.ShardID) {
 
 func (c *churn) do(r *rand.Rand, value string) {
 	name, id := c.pick(r)
-	ctx, cancel := context.WithTimeout(context.Background(), servicetest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Patience)
 	defer cancel()
 	b := c.n.Broker
 	switch r.IntN(20) {
@@ -102,11 +102,11 @@ func (c *churn) do(r *rand.Rand, value string) {
 		_, err := c.n.TryRead(ctx, id, 0)
 		c.expected("read", err)
 	default:
-		a := broker.Append{Batch: servicetest.Batch(batch.NoProducer(), value)}
+		a := broker.Append{Batch: nodetest.Batch(batch.NoProducer(), value)}
 		if r.IntN(4) == 0 {
 			a.Level = replica.Archive
 		}
-		res, err := servicetest.SendTo(ctx, b, id, a)
+		res, err := nodetest.SendTo(ctx, b, id, a)
 		c.expected("append", err)
 		if err == nil {
 			c.mu.Lock()
@@ -122,7 +122,7 @@ func (c *churn) do(r *rand.Rand, value string) {
 func (c *churn) check() {
 	c.t.Helper()
 	for _, id := range c.living {
-		start, err := c.n.Broker.CheckTail(c.n.Context(), id)
+		start, err := c.n.Broker.CheckTail(c.n.Cluster().Context(), id)
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -140,7 +140,7 @@ func (c *churn) check() {
 
 // Rows: N1, N5, N13, T1, C1
 func TestC1_EverythingAtOnce(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{FileSize: 64 << 10, Budget: 4 << 20, Purge: 50 * time.Millisecond})
+	n := nodetest.StartNode(t, nodetest.Options{Flags: []string{"--sweep-interval=50ms"}, Tune: nodetest.SmallLog(4<<20, 64<<10)})
 	c := &churn{
 		t: t, n: n, living: map[string]meta.ShardID{}, trimmed: map[meta.ShardID]meta.Offset{}, acked: map[meta.ShardID]map[meta.Offset]string{},
 	}
@@ -160,11 +160,12 @@ func TestC1_EverythingAtOnce(t *testing.T) {
 		}
 		wg.Wait()
 		c.check()
-		n.Restart(stops[name](n))
+		stops[name](n)
+		n.Start()
 		c.check()
 	}
-	n.Eventually("the purges", func() bool {
-		left, err := n.Catalog.Purges(n.Context(), catalog.Purge{}, 10)
+	n.Cluster().Eventually("the purges", func() bool {
+		left, err := n.Catalog.Purges(n.Cluster().Context(), catalog.Purge{}, 10)
 		return err == nil && len(left) == 0
 	})
 	if got := n.Broker.Shards(); got != len(c.living) {

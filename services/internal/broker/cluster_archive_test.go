@@ -11,8 +11,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -22,10 +21,15 @@ import (
 //
 // Rows: T3, T13, T1, B29, B69, B70, B74
 func TestT3_ALeaderHeldUpWhileItArchives(t *testing.T) {
+	t.Run("packs", func(t *testing.T) { holdUpEachRequest(t) })
+	t.Run("segments", func(t *testing.T) { holdUpEachRequest(t, segmentsOnly) })
+}
+
+func holdUpEachRequest(t *testing.T, flags ...string) {
 	for step := 0; ; step++ {
 		more := false
 		t.Run(fmt.Sprint("request ", step), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { more = heldUp(t, step) })
+			synctest.Test(t, func(t *testing.T) { more = heldUp(t, step, flags) })
 		})
 		if t.Failed() || !more {
 			if step < 2 {
@@ -36,10 +40,10 @@ func TestT3_ALeaderHeldUpWhileItArchives(t *testing.T) {
 	}
 }
 
-func heldUp(t *testing.T, step int) bool {
-	c := trio(t, servicetest.Options{Purge: 30 * time.Second})
+func heldUp(t *testing.T, step int, flags []string) bool {
+	c := trio(t, nodetest.Options{Flags: []string{"--sweep-interval=30s", shortGrace}}.WithFlags(flags...))
 	id := c.Nodes[0].Create("logs/app")
-	c.Append(id, "0", "1")
+	c.Nodes.Append(id, "0", "1")
 	old := c.Leader(id)
 	archives := func(c fault.Call) bool {
 		// The journal is written in the background, maybe before the next record is replicated.
@@ -49,7 +53,7 @@ func heldUp(t *testing.T, step int) bool {
 	defer hold.Release()
 	answered := make(chan error, 1)
 	go func() {
-		_, err := old.Send(old.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "2"), Level: replica.Archive})
+		_, err := old.Send(c.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "2"), Level: replica.Archive})
 		answered <- err
 	}()
 	select {
@@ -62,24 +66,24 @@ func heldUp(t *testing.T, step int) bool {
 		return false
 	}
 	cut(c, old, true)
-	others := c.Without(old)
+	others := c.Nodes.Without(old)
 	others.Archive(id, "3")
 	hold.Release()
 	time.Sleep(time.Minute)
 	want(t, others.Read(id, 0), "0", "1", "2", "3")
 	cut(c, old, false)
 	<-answered
-	time.Sleep(brokertest.Size(10*time.Minute, 3*time.Minute))
-	c.Archive(id, "4")
-	time.Sleep(brokertest.Size(10*time.Minute, 3*time.Minute))
-	want(t, c.Read(id, 0), "0", "1", "2", "3", "4")
+	time.Sleep(time.Minute)
+	c.Nodes.Archive(id, "4")
+	time.Sleep(time.Minute)
+	want(t, c.Nodes.Read(id, 0), "0", "1", "2", "3", "4")
 	noGarbage(t, c, id)
 	fromTheBucket(t, c, id, "0", "1", "2", "3", "4")
 	return true
 }
 
 // noGarbage wants every segment of a shard to be named by its newest manifest.
-func noGarbage(t *testing.T, c *servicetest.Cluster, id meta.ShardID) {
+func noGarbage(t *testing.T, c *nodetest.Cluster, id meta.ShardID) {
 	t.Helper()
 	d, err := c.Leader(id).Broker.Describe(t.Context(), id)
 	if err != nil || d.Archive == nil {
@@ -89,7 +93,7 @@ func noGarbage(t *testing.T, c *servicetest.Cluster, id meta.ShardID) {
 	for _, s := range d.Archive.Segments {
 		named[s.Key] = true
 	}
-	for _, key := range c.Nodes[0].Keys("streams/") {
+	for _, key := range c.Keys("streams/") {
 		if strings.HasSuffix(key, ".seg") && !named[key] {
 			t.Errorf("nothing names %s, and it was not swept", key)
 		}
@@ -102,35 +106,35 @@ func noGarbage(t *testing.T, c *servicetest.Cluster, id meta.ShardID) {
 // Rows: T13, B70
 func TestT13_LeadersThatDieWhileTheyArchive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Purge: 30 * time.Second})
+		c := trio(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, "--sweep-interval=30s", "--segment-age=1m"}})
 		id := c.Nodes[0].Create("logs/app")
 		var values []string
 		for step := range 6 {
 			v := fmt.Sprint(step)
-			c.Append(id, v)
+			c.Nodes.Append(id, v)
 			values = append(values, v)
 			n := c.Leader(id)
 			hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: []string{"streams/", "manifests/"}[step%2], Late: true})
 			defer hold.Release()
 			go func() {
-				_, _ = n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.Producer{ID: int64(100 + step)}, v+"'"), Level: replica.Archive})
+				_, _ = n.Send(c.Context(), id, broker.Append{Batch: nodetest.Batch(batch.Producer{ID: int64(100 + step)}, v+"'"), Level: replica.Archive})
 			}()
 			<-hold.Arrived()
 			values = append(values, v+"'")
-			disk := n.Disk().KillClone()
+			disk := n.Disk.KillClone()
 			n.Kill()
 			if step%3 == 0 {
 				hold.Release()
 			}
 			time.Sleep(time.Duration(step) * 4 * time.Second)
 			hold.Release()
-			n.Restart(disk)
+			n.StartOn(disk)
 			time.Sleep(5 * time.Second)
 		}
-		c.Append(id, "last") // and nothing after it
+		c.Nodes.Append(id, "last") // and nothing after it
 		values = append(values, "last")
-		time.Sleep(brokertest.Size(time.Hour, 15*time.Minute))
-		want(t, c.Read(id, 0), values...)
+		time.Sleep(4 * time.Minute)
+		want(t, c.Nodes.Read(id, 0), values...)
 		noGarbage(t, c, id)
 		fromTheBucket(t, c, id, values...)
 	})

@@ -14,8 +14,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -24,9 +25,12 @@ type cuts []atomic.Bool
 
 func newCuts(nodes int) cuts { return make(cuts, nodes) }
 
-func (w cuts) wrap(i int, o *servicetest.Options) { o.KV = cutKV{o.KV, &w[i]} }
+// wrap is the [nodetest.Tune] that applies the cuts.
+func (w cuts) wrap(n *nodetest.Node, o *node.Options) {
+	nodetest.WrapCatalog(func(_ *nodetest.Node, kv catalog.KV) catalog.KV { return cutKV{kv, &w[index(n)]} })(n, o)
+}
 
-func (w cuts) set(c *servicetest.Cluster, n *servicetest.Node, away bool) {
+func (w cuts) set(c *nodetest.Cluster, n *nodetest.Node, away bool) {
 	w[slices.Index(c.Nodes, n)].Store(away)
 }
 
@@ -63,19 +67,19 @@ func (l *lateRows) land(ctx context.Context) (applied bool) {
 
 // four is a shard on three of four brokers.
 type four struct {
-	*servicetest.Cluster
+	*nodetest.Cluster
 	id                          meta.ShardID
 	row                         catalog.ShardRow
-	leader, leaves, lags, joins *servicetest.Node
+	leader, leaves, lags, joins *nodetest.Node
 	next                        []meta.Member // joins in the place of leaves
 }
 
-func newFour(t *testing.T, o servicetest.Options, each ...func(int, *servicetest.Options)) *four {
+func newFour(t *testing.T, o nodetest.Options, tunes ...nodetest.Tune) *four {
 	t.Helper()
-	f := &four{Cluster: servicetest.StartCluster(t, 4, o, each...)}
-	brokertest.AwaitBrokers(f.Cluster)
+	o.Brokers = 4
+	f := &four{Cluster: nodetest.Start(t, o.With(tunes...))}
 	f.id = f.Nodes[0].Create("logs/app")
-	f.Append(f.id, "0")
+	f.Nodes.Append(f.id, "0")
 	f.leader = f.Leader(f.id)
 	brokertest.AwaitReplicas(f.Cluster, time.Second, f.id)
 	var err error
@@ -93,7 +97,7 @@ func newFour(t *testing.T, o servicetest.Options, each ...func(int, *servicetest
 			f.lags = n
 		}
 	}
-	for _, n := range []*servicetest.Node{f.leader, f.lags, f.joins} {
+	for _, n := range []*nodetest.Node{f.leader, f.lags, f.joins} {
 		m, _ := n.Broker.Identity()
 		f.next = append(f.next, m)
 	}
@@ -101,8 +105,8 @@ func newFour(t *testing.T, o servicetest.Options, each ...func(int, *servicetest
 }
 
 // kept wants a record to be there, whoever leads by now.
-func (f *four) kept(value string) error {
-	if got := f.Read(f.id, 0); !slices.Contains(got, value) {
+func (f *four) kept(asked nodetest.Nodes, value string) error {
+	if got := asked.Read(f.id, 0); !slices.Contains(got, value) {
 		return fmt.Errorf("%q was acknowledged; there is %q", value, got)
 	}
 	return nil
@@ -111,21 +115,22 @@ func (f *four) kept(value string) error {
 // staleController grants an epoch by a row that was read before the members changed.
 func staleController(t *testing.T, twins catalog.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFour(t, servicetest.Options{Names: twins})
-		cut(f.Cluster, f.lags, true)
-		if failed := f.leader.Broker.Move(f.leader.Context(), f.id, f.next); failed != nil {
+		var boxes inboxes
+		f := newFour(t, nodetest.Options{Tune: brokertest.MutatedCatalog(twins)}, boxes.wrap, withoutMover)
+		boxes.of(f.lags).hold(f.leader) // The messages are never released.
+		if failed := f.leader.Broker.Move(f.Context(), f.id, f.next); failed != nil {
 			t.Fatal(failed)
 		}
-		f.Append(f.id, "1") // the leader and the newcomer have it
+		f.Nodes.Append(f.id, "1") // the leader and the newcomer have it
 		f.leader.Kill()
-		cut(f.Cluster, f.lags, false)
-		f.Peers.Cut(f.joins.ID, f.lags.ID)
+
+		f.Cut(f.joins, f.lags)
 		old, boot := f.leaves.Broker.Identity()
 		_, failed := f.leaves.Catalog.Grant(t.Context(), f.row, old, boot, nil)
 		t.Logf("the old reading's grant: %v", failed)
 		time.Sleep(5 * time.Second)
-		f.Peers.Heal(f.joins.ID, f.lags.ID)
-		err = f.kept("1")
+		f.Heal(f.joins, f.lags)
+		err = f.kept(f.Nodes, "1")
 	})
 	return err
 }
@@ -141,23 +146,23 @@ func TestE25_AGrantByAnOldReading(t *testing.T) {
 // fromRegistrations grants an epoch while a member's broker runs with an empty disk.
 func fromRegistrations(t *testing.T, twins catalog.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Names: twins})
+		c := trio(t, nodetest.Options{Tune: brokertest.MutatedCatalog(twins)})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		leader, wiped, lacks := roles(t, c, id)
 		cut(c, lacks, true)
-		c.Append(id, "1")
+		c.Nodes.Append(id, "1")
 		wiped.Kill()
 		leader.Kill()
-		wiped.Restart(vfstest.NewMem(79))
+		wiped.StartOn(vfstest.NewMem(79))
 		cut(c, lacks, false)
-		if soon(c, id, "2") == nil {
-			err = fmt.Errorf("it goes on without the last record: %q", c.Read(id, 0))
+		if soon(c.Nodes, id, "2") == nil {
+			err = fmt.Errorf("it goes on without the last record: %q", c.Nodes.Read(id, 0))
 			return
 		}
-		leader.Restart(nil)
-		c.Append(id, "3")
-		if got := c.Read(id, 0); got[1] != "1" {
+		leader.Start()
+		c.Nodes.Append(id, "3")
+		if got := c.Nodes.Read(id, 0); got[1] != "1" {
 			t.Errorf("%q", got)
 		}
 	})
@@ -177,22 +182,22 @@ func TestE25_MembersAreNotRegistrations(t *testing.T) {
 func lateChange(t *testing.T, twins catalog.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		rows := make([]*lateRows, 4)
-		f := newFour(t, servicetest.Options{Names: twins}, func(i int, o *servicetest.Options) {
-			rows[i] = &lateRows{KV: o.KV}
-			o.KV = rows[i]
-		})
+		f := newFour(t, nodetest.Options{Tune: brokertest.MutatedCatalog(twins)}, nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+			rows[index(n)] = &lateRows{KV: kv}
+			return rows[index(n)]
+		}))
 		cut(f.Cluster, f.lags, true)
 		kv := rows[slices.Index(f.Nodes, f.leader)]
 		kv.armed.Store(true)
-		failed := f.leader.Broker.Move(f.leader.Context(), f.id, f.next)
+		failed := f.leader.Broker.Move(f.Context(), f.id, f.next)
 		t.Logf("the change: %v", failed)
-		f.Append(f.id, "1") // by whichever set holds now
+		f.Nodes.Append(f.id, "1") // by whichever set holds now
 		cut(f.Cluster, f.leader, true)
 		t.Logf("it landed late: %t", kv.land(t.Context()))
-		cut(f.Without(f.leader), f.lags, false)
+		f.Heal(f.lags, f.leaves)
+		f.Heal(f.lags, f.joins)
 		time.Sleep(5 * time.Second)
-		f.Cluster = f.Without(f.leader)
-		err = f.kept("1")
+		err = f.kept(f.Nodes.Without(f.leader), "1")
 	})
 	return err
 }
@@ -242,35 +247,35 @@ func (o *oldKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 // Rows: N4, B130, B126
 func TestB130_ABrokerWithAnOlderCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kv, views := memkv.New(memkv.Options{}), make([]*oldKV, 3)
-		c := trio(t, servicetest.Options{World: servicetest.World{KV: kv}}, func(i int, o *servicetest.Options) {
-			views[i] = &oldKV{KV: o.KV, old: memkv.New(memkv.Options{})}
-			o.KV = views[i]
-		})
-		older := kv.Backup()
+		views := make([]*oldKV, 3)
+		c := trio(t, nodetest.Options{}, nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+			views[index(n)] = &oldKV{KV: kv, old: memkv.New(memkv.Options{})}
+			return views[index(n)]
+		}))
+		older := c.KV.Backup()
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		_, astray, third := roles(t, c, id)
 		view := views[slices.Index(c.Nodes, astray)]
 		view.old.Rewind(older)
 		had := heldIn(astray, id)
 		view.show.Store(true)
-		kv.DropWatches()
+		c.KV.DropWatches()
 		time.Sleep(20 * time.Minute)
-		c.Append(id, "1")
+		c.Nodes.Append(id, "1")
 		if held := heldIn(astray, id); held < had || had == 0 {
 			t.Errorf("it had %d bytes of the stream, and has %d", had, held)
 		}
 		view.catchingUp.Store(true)
 		view.show.Store(false)
-		kv.DropWatches()
+		c.KV.DropWatches()
 		time.Sleep(15 * time.Second)
 		view.catchingUp.Store(false)
 		time.Sleep(time.Minute)
 		third.Kill()
-		c.Append(id, "2")
-		want(t, c.Read(id, 0), "0", "1", "2")
+		c.Nodes.Append(id, "2")
+		want(t, c.Nodes.Read(id, 0), "0", "1", "2")
 	})
 }
 
@@ -279,7 +284,7 @@ func TestB130_ABrokerWithAnOlderCatalog(t *testing.T) {
 // Rows: B128, N8
 func TestB128_ManyShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := trio(t, nodetest.Options{})
 		c.Nodes[0].Create("logs/other")
 		name := meta.StreamName{Namespace: "logs", Name: "wide"}
 		row, _, err := c.Nodes[0].Catalog.Create(t.Context(), catalog.CreateStream{Name: name, Shards: 64})
@@ -287,10 +292,10 @@ func TestB128_ManyShards(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range uint32(64) {
-			c.Append(row.Shard(i), fmt.Sprint(i))
+			c.Nodes.Append(row.Shard(i), fmt.Sprint(i))
 		}
 		for i := range uint32(64) {
-			want(t, c.Read(row.Shard(i), 0), fmt.Sprint(i))
+			want(t, c.Nodes.Read(row.Shard(i), 0), fmt.Sprint(i))
 		}
 		c.Nodes[0].Delete(row.Shard(0))
 		time.Sleep(time.Second)

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // One broker's clock jumps, forth or back, and is set right again later. Records that it
@@ -19,12 +19,12 @@ import (
 // Rows: C8, B119, B118
 func TestC8_OneClockJumps(t *testing.T) {
 	jumps := []time.Duration{time.Hour, -time.Hour, 365 * 24 * time.Hour, -365 * 24 * time.Hour}
-	for _, jump := range brokertest.Size(jumps, jumps[1:3]) {
+	for _, jump := range nodetest.Sized(jumps, jumps[1:3]) {
 		t.Run(fmt.Sprint(jump), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				off, j := make([]atomic.Int64, 3), &journal{}
-				c := trio(t, servicetest.Options{Logger: j.Logger()}, func(i int, o *servicetest.Options) {
-					o.Now = func() time.Time { return time.Now().Add(time.Duration(off[i].Load())) }
+				c := trio(t, nodetest.Options{Logger: j.Logger()}, func(n *nodetest.Node, o *node.Options) {
+					o.Now = func() time.Time { return time.Now().Add(time.Duration(off[index(n)].Load())) }
 				})
 				id := c.Nodes[0].Create("logs/app")
 				p := producer(5)
@@ -56,14 +56,16 @@ func TestC8_OneClockJumps(t *testing.T) {
 						t.Error("nobody was told")
 					}
 					other := c.Nodes[(i+1)%3]
-					other.Restart(stops["killed"](other))
+					stops["killed"](other)
+					other.Start()
 					add()
 					c.Lead(other, id)
 					add()
 					c.Lead(n, id)
 					add()
 					time.Sleep(time.Minute)
-					n.Restart(stops["killed"](n)) // it starts with that clock
+					stops["killed"](n)
+					n.Start() // it starts with that clock
 					time.Sleep(10 * time.Second)
 					c.Lead(n, id)
 					add()
@@ -74,8 +76,8 @@ func TestC8_OneClockJumps(t *testing.T) {
 				if r := mustSendTo(t, c, id, first); !r.Duplicate {
 					t.Errorf("the producer was forgotten: %+v", r)
 				}
-				want(t, c.Read(id, 0), values...)
-				c.Archive(id, "archived")
+				want(t, c.Nodes.Read(id, 0), values...)
+				c.Nodes.Archive(id, "archived")
 			})
 		})
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -25,23 +25,23 @@ import (
 // follower's disk was lost and the leader knows it.
 func lateAnswers(t *testing.T, twins replica.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Twins: broker.Twins{Cores: twins}}, func(_ int, o *servicetest.Options) {
-			o.Mover = nil // nobody takes the lost copy's place
-		})
+		var boxes inboxes
+		// Without a mover, no other replica replaces the lost one.
+		c := trio(t, nodetest.Options{Tune: brokertest.Mutated(broker.Twins{Cores: twins})}, withoutMover, boxes.wrap)
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		leader, wiped, away := roles(t, c, id)
 		cut(c, away, true)
-		release := c.Peers.Hold(wiped.ID, leader.ID)
+		release := boxes.of(leader).hold(wiped)
 		answered := make(chan error, 1)
 		go func() {
-			_, err := leader.Send(leader.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "1")})
+			_, err := leader.Send(c.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "1")})
 			answered <- err
 		}()
 		time.Sleep(30 * time.Second) // in which the follower is asked again
 		wiped.Kill()
-		wiped.Restart(vfstest.NewMem(77))
+		wiped.StartOn(vfstest.NewMem(77))
 		time.Sleep(time.Second)
 		release()
 		select {
@@ -50,7 +50,7 @@ func lateAnswers(t *testing.T, twins replica.Twins) (err error) {
 		case <-time.After(20 * time.Second):
 			cut(c, away, false)
 			if err = <-answered; err == nil {
-				want(t, c.Read(id, 0), "0", "1")
+				want(t, c.Nodes.Read(id, 0), "0", "1")
 			}
 		}
 	})
@@ -69,26 +69,26 @@ func TestD9_AnswersOfALostCopy(t *testing.T) {
 // away. The third has less.
 func wipedLeader(t *testing.T, twins replica.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Twins: broker.Twins{Cores: twins}})
+		c := trio(t, nodetest.Options{Tune: brokertest.Mutated(broker.Twins{Cores: twins})})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		leader, has, lacks := roles(t, c, id)
 		cut(c, lacks, true)
-		c.Append(id, "1")
+		c.Nodes.Append(id, "1")
 		has.Kill()
 		leader.Kill()
-		leader.Restart(vfstest.NewMem(78)) // within its lease
+		leader.StartOn(vfstest.NewMem(78)) // within its lease
 		cut(c, lacks, false)
-		if soon(c, id, "2") == nil {
+		if soon(c.Nodes, id, "2") == nil {
 			err = fmt.Errorf("it goes on without the copy that has the last record")
 			return
 		}
-		has.Restart(nil)
-		c.Append(id, "3")
+		has.Start()
+		c.Nodes.Append(id, "3")
 		brokertest.AwaitReplicas(c, time.Minute, id)
 		c.Lead(leader, id) // it is a member again, and has everything
 		has.Kill()
-		got := c.Read(id, 0)
+		got := c.Nodes.Read(id, 0)
 		if len(got) < 3 || got[1] != "1" {
 			t.Errorf("%q", got)
 		}
@@ -108,12 +108,12 @@ func TestD12_AWipedLeaderDoesNotCount(t *testing.T) {
 func slowPromise(t *testing.T, twins replica.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		var disks [3]*vfstest.Fault
-		c := trio(t, servicetest.Options{Twins: broker.Twins{Cores: twins}}, func(i int, o *servicetest.Options) {
-			disks[i] = vfstest.NewFault(o.FS)
-			o.FS = disks[i]
+		c := trio(t, nodetest.Options{Tune: brokertest.Mutated(broker.Twins{Cores: twins})}, func(n *nodetest.Node, o *node.Options) {
+			disks[index(n)] = vfstest.NewFault(o.FS)
+			o.FS = disks[index(n)]
 		})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		leader, well, _ := roles(t, c, id)
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		release := func() {}
@@ -132,7 +132,7 @@ func slowPromise(t *testing.T, twins replica.Twins) (err error) {
 			<-done
 		}()
 		for range 200 {
-			for _, n := range c.Without(leader).Nodes {
+			for _, n := range c.Nodes.Without(leader) {
 				if d, failed := n.Broker.Describe(t.Context(), id); failed != nil || d.Copy.Role > replica.Copying {
 					err = fmt.Errorf("node %s was elected with a promise that is on no disk: it is %s, %v", n.ID, d.Copy.Role, failed)
 					return
@@ -141,8 +141,8 @@ func slowPromise(t *testing.T, twins replica.Twins) (err error) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		release()
-		c.Append(id, "1")
-		want(t, c.Read(id, 0), "0", "1")
+		c.Nodes.Append(id, "1")
+		want(t, c.Nodes.Read(id, 0), "0", "1")
 	})
 	return err
 }
@@ -158,28 +158,28 @@ func TestE20_APromiseThatIsNotOnDisk(t *testing.T) {
 // brokenLog rots one follower's log and loses the leader.
 func brokenLog(t *testing.T, twins replica.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Twins: broker.Twins{Cores: twins}})
+		c := trio(t, nodetest.Options{Tune: brokertest.Mutated(broker.Twins{Cores: twins})})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "a rotten record")
-		c.Append(id, "1")
+		c.Nodes.Append(id, "a rotten record")
+		c.Nodes.Append(id, "1")
 		time.Sleep(time.Second)
 		leader, broken, _ := roles(t, c, id)
 		if failed := broken.Stop(); failed != nil { // its checkpoint says where the entries are
 			t.Fatal(failed)
 		}
-		rot(t, broken.FS, "a rotten record")
+		rot(t, broken.Disk, "a rotten record")
 		leader.Kill()
-		broken.Restart(nil)
-		if soon(c, id, "2") == nil {
+		broken.Start()
+		if soon(c.Nodes, id, "2") == nil {
 			err = fmt.Errorf("it goes on with one whole copy")
 			return
 		}
-		leader.Restart(nil)
-		c.Append(id, "3")
+		leader.Start()
+		c.Nodes.Append(id, "3")
 		brokertest.AwaitReplicas(c, time.Minute, id)
 		c.Lead(broken, id) // it has copied everything
 		leader.Kill()
-		if got := c.Read(id, 0); len(got) < 3 || got[0] != "a rotten record" || got[1] != "1" {
+		if got := c.Nodes.Read(id, 0); len(got) < 3 || got[0] != "a rotten record" || got[1] != "1" {
 			t.Errorf("%q", got)
 		}
 	})
@@ -203,17 +203,17 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, j := newCuts(3), &journal{}
 		var split atomic.Bool
-		c := trio(t, servicetest.Options{Logger: j.Logger()}, w.wrap, func(_ int, o *servicetest.Options) {
-			survey := o.Survey
-			o.Survey = func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*broker.Copy, error) {
+		c := trio(t, nodetest.Options{Logger: j.Logger()}, w.wrap, nodetest.TuneTransport(func(_ *nodetest.Node, calls *node.Transport) {
+			survey := calls.Survey
+			calls.Survey = func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*broker.Copy, error) {
 				if split.Load() {
 					return nil, meta.Errorf(meta.ErrUnavailable, "out of reach")
 				}
 				return survey(ctx, of, id)
 			}
-		})
+		}))
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		leader, follows, third := roles(t, c, id)
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		row, err := third.Catalog.Shard(t.Context(), id)
@@ -224,7 +224,7 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 		cut(c, third, true)
 		w.set(c, leader, true)
 		w.set(c, follows, true)
-		old, err := leader.Send(t.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "given up")})
+		old, err := leader.Send(t.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "given up")})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,12 +234,12 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 				lost = append(lost, m.Storage)
 			}
 		}
-		a, err := third.Broker.Abandon(third.Context(), id, lost, false)
+		a, err := third.Broker.Abandon(c.Context(), id, lost, false)
 		if err != nil || a.Next != 1 {
 			t.Fatalf("%+v, %v", a, err)
 		}
 		third.Append(id, "1")
-		if _, err := leader.Send(t.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "given up too")}); err != nil {
+		if _, err := leader.Send(t.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "given up too")}); err != nil {
 			t.Logf("the old leader says: %v", err)
 		}
 		split.Store(false)
@@ -247,8 +247,8 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 		w.set(c, follows, false)
 		cut(c, third, false)
 		time.Sleep(time.Minute)
-		c.Append(id, "2")
-		want(t, c.Read(id, 0), "0", "1", "2")
+		c.Nodes.Append(id, "2")
+		want(t, c.Nodes.Read(id, 0), "0", "1", "2")
 		if old.Lineage >= a.New {
 			t.Errorf("the old history has lineage %d, the new one %d", old.Lineage, a.New)
 		}
@@ -261,15 +261,9 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 			t.Fatal(j.End(40))
 		}
 		third.Kill()
-		want(t, c.Read(id, 0), "0", "1", "2")
+		want(t, c.Nodes.Read(id, 0), "0", "1", "2")
 	})
 }
-
-// nobody is a handler that listens to nothing.
-type nobody struct{}
-
-func (nobody) Connected(peer.Identity)             {}
-func (nobody) Receive(peer.Identity, peer.Message) {}
 
 // A broker that hangs up on what it is asked counts as nothing, and the shard says so. What
 // can't be understood, or comes in another's name, is reported and changes nothing.
@@ -278,18 +272,19 @@ func (nobody) Receive(peer.Identity, peer.Message) {}
 func TestE12_HangingUpAndNonsense(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := &journal{}
-		c := trio(t, servicetest.Options{Logger: j.Logger()})
+		var boxes inboxes
+		c := trio(t, nodetest.Options{Logger: j.Logger()}, boxes.wrap)
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		leader, one, two := roles(t, c, id)
 		leader.Kill()
-		c.Peers.Cut(one.ID, two.ID)
-		c.Peers.Cut(two.ID, one.ID)
-		if soon(c, id, "1") == nil {
+		c.Cut(one, two)
+		c.Cut(two, one)
+		if soon(c.Nodes, id, "1") == nil {
 			t.Error("one broker that answers was enough")
 		}
 		var waits []string
-		for _, n := range []*servicetest.Node{one, two} {
+		for _, n := range []*nodetest.Node{one, two} {
 			d, err := n.Broker.Describe(t.Context(), id)
 			if err != nil {
 				t.Fatal(err)
@@ -300,14 +295,12 @@ func TestE12_HangingUpAndNonsense(t *testing.T) {
 			t.Errorf("it waits for %q", waits)
 		}
 
-		g := run.NewGroup(t.Context())
-		defer func() {
-			g.Stop()
-			_ = g.Wait()
-		}()
-		stranger := peer.Identity{Cluster: servicetest.ClusterID, Member: meta.Member{Broker: "x", Storage: meta.StorageID{9}}, Boot: 1, Start: 1}
-		x := c.Peers.Join(stranger, nobody{}, g)
-		x.Send(one.ID, peer.Message{Body: []byte("nothing that anybody knows")})
+		cluster, err := one.Catalog.Cluster(t.Context())
+		c.Must(err)
+		stranger := peer.Identity{Cluster: cluster.ID, Member: meta.Member{Broker: "x", Storage: meta.StorageID{9}}, Boot: 1, Start: 1}
+		boxes.of(one).Connected(stranger)
+		boxes.of(two).Connected(stranger)
+		boxes.of(one).Receive(stranger, peer.Message{Body: []byte("nothing that anybody knows")})
 		synctest.Wait()
 		if !j.Has("can't be understood") {
 			t.Error("nonsense was not reported")
@@ -322,14 +315,16 @@ func TestE12_HangingUpAndNonsense(t *testing.T) {
 			Vector: meta.Vector{{Epoch: 1, LSN: 1}}, Last: 2, First: 1,
 		}
 		for range 10 {
-			x.Send(row.Leader.Broker, peer.Message{Body: promise.AppendTo(nil)})
+			for _, n := range c.Running() {
+				boxes.of(n).Receive(stranger, peer.Message{Body: promise.AppendTo(nil)})
+			}
 		}
-		if soon(c, id, "2") == nil {
+		if soon(c.Nodes, id, "2") == nil {
 			t.Error("somebody answered in another's name, and was believed")
 		}
-		c.Peers.Heal(one.ID, two.ID)
-		c.Append(id, "3")
-		if got := c.Read(id, 0); got[0] != "0" || got[len(got)-1] != "3" {
+		c.Heal(one, two)
+		c.Nodes.Append(id, "3")
+		if got := c.Nodes.Read(id, 0); got[0] != "0" || got[len(got)-1] != "3" {
 			t.Errorf("%q", got)
 		}
 	})

@@ -10,9 +10,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // gatedRows holds a transaction on a shard's row back, when it is told to.
@@ -47,20 +46,19 @@ func (g *gatedRows) Commit(ctx context.Context, t catalog.Transaction) (catalog.
 // Rows: N4, E23, E33
 func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kv, gates := memkv.New(memkv.Options{}), make([]*gatedRows, 4)
-		c := servicetest.StartCluster(t, 4, servicetest.Options{World: servicetest.World{KV: kv}}, func(i int, o *servicetest.Options) {
-			gates[i] = newGatedRows(o.KV)
-			o.KV = gates[i]
-		})
-		brokertest.AwaitBrokers(c)
+		gates := make([]*gatedRows, 4)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+			gates[index(n)] = newGatedRows(kv)
+			return gates[index(n)]
+		})))
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		leader := c.Leader(id)
 		row, err := leader.Catalog.Shard(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var leaves, joins *servicetest.Node
+		var leaves, joins *nodetest.Node
 		for _, n := range c.Nodes {
 			if _, member := row.Member(n.ID); !member {
 				joins = n
@@ -84,17 +82,17 @@ func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 		gate := gates[slices.Index(c.Nodes, leader)]
 		gate.next <- struct{}{}
 		moved := make(chan error, 1)
-		go func() { moved <- leader.Broker.Move(leader.Context(), id, members) }()
+		go func() { moved <- leader.Broker.Move(c.Context(), id, members) }()
 		<-gate.arrived
 		time.Sleep(time.Second) // it knows of all commits now
 		had := joins.Broker.Number(id)
-		kv.DropWatches()
+		c.KV.DropWatches()
 		time.Sleep(20 * time.Second)
 		if now := joins.Broker.Number(id); now == 0 || now != had {
 			t.Errorf("the newcomer's copy had number %d in its log, and has %d", had, now)
 		}
 		for _, v := range []string{"1", "2", "3"} {
-			c.Append(id, v)
+			c.Nodes.Append(id, v)
 		}
 		gate.release <- struct{}{}
 		if err := <-moved; err != nil {
@@ -105,7 +103,7 @@ func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 		})
 		leaves.Kill()
 		leader.Kill()
-		want(t, c.Read(id, 0), "0", "1", "2", "3")
+		want(t, c.Nodes.Read(id, 0), "0", "1", "2", "3")
 	})
 }
 
@@ -114,27 +112,26 @@ func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 func TestN4_ANewcomerThatNeverJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gates := make([]*gatedRows, 4)
-		c := servicetest.StartCluster(t, 4, servicetest.Options{}, func(i int, o *servicetest.Options) {
-			gates[i] = newGatedRows(o.KV)
-			o.KV = gates[i]
-		})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+			gates[index(n)] = newGatedRows(kv)
+			return gates[index(n)]
+		})))
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
+		c.Nodes.Append(id, "0")
 		leader := c.Leader(id)
 		row, err := leader.Catalog.Shard(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		joins := c.Nodes[slices.IndexFunc(c.Nodes, func(n *servicetest.Node) bool { _, member := row.Member(n.ID); return !member })]
+		joins := c.Nodes[slices.IndexFunc(c.Nodes, func(n *nodetest.Node) bool { _, member := row.Member(n.ID); return !member })]
 		comes, _ := joins.Broker.Identity()
 		gate := gates[slices.Index(c.Nodes, leader)]
 		gate.next <- struct{}{}
 		moved := make(chan error, 1)
-		go func() { moved <- leader.Broker.Move(leader.Context(), id, append(slices.Clone(row.Members), comes)) }()
+		go func() { moved <- leader.Broker.Move(c.Context(), id, append(slices.Clone(row.Members), comes)) }()
 		<-gate.arrived
-		c.Append(id, "1")
-		next := c.Without(leader, joins).Nodes[0]
+		c.Nodes.Append(id, "1")
+		next := c.Nodes.Without(leader, joins)[0]
 		cut(c, leader, true)
 		c.Lead(next, id)
 		gate.release <- struct{}{}
@@ -142,11 +139,11 @@ func TestN4_ANewcomerThatNeverJoined(t *testing.T) {
 			t.Fatal("a leader that was replaced changed the members")
 		}
 		cut(c, leader, false)
-		c.Append(id, "2")
+		c.Nodes.Append(id, "2")
 		brokertest.Await(t, 10*time.Minute, "the newcomer to drop its replica", func() bool {
 			return joins.Broker.Held(id.Stream) == nil
 		})
-		want(t, c.Read(id, 0), "0", "1", "2")
+		want(t, c.Nodes.Read(id, 0), "0", "1", "2")
 	})
 }
 
@@ -154,7 +151,7 @@ func TestN4_ANewcomerThatNeverJoined(t *testing.T) {
 // The next change of members finds that out, and the one after it succeeds.
 func TestE23_ARowThatMovedMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		alone := servicetest.StartCluster(t, 1, servicetest.Options{}).Nodes[0]
+		alone := nodetest.StartNode(t, nodetest.Options{})
 		id := alone.Create("logs/app")
 		alone.Append(id, "0")
 		row, err := alone.Catalog.Shard(t.Context(), id)
@@ -164,10 +161,8 @@ func TestE23_ARowThatMovedMeanwhile(t *testing.T) {
 		if err != nil || len(row.Members) != 1 {
 			t.Fatalf("%+v, %v", row, err)
 		}
-		for _, name := range []meta.BrokerID{"b", "c"} {
-			other := alone.Options
-			other.ID, other.FS = name, nil
-			servicetest.Start(t, other)
+		for range 2 {
+			alone.Cluster().NewNode().Start()
 		}
 		brokertest.Await(t, 15*time.Second, "three members, at the second try", func() bool {
 			return len(state(t, alone, id).Members) == 3

@@ -1,7 +1,6 @@
 package broker_test
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -9,34 +8,16 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
-// byName changes members as a server does: it names brokers, not their storage ids.
-type byName struct{ c **servicetest.Cluster }
-
-func (m byName) Move(ctx context.Context, leader catalog.BrokerRow, id meta.ShardID, members []meta.Member) error {
-	var names []meta.BrokerID
-	for _, m := range members {
-		names = append(names, m.Broker)
-	}
-	for _, n := range (*m.c).Nodes {
-		if b := n.Live(); n.ID == leader.ID && b != nil {
-			_, err := b.Hold(ctx, id, names)
-			return err
-		}
-	}
-	return meta.ErrUnavailable
-}
-
 // abandonAllBut asks a node to give up all members of a shard but its own.
-func abandonAllBut(t *testing.T, c *servicetest.Cluster, n *servicetest.Node, id meta.ShardID) (a broker.Abandoned) {
+func abandonAllBut(t *testing.T, c *nodetest.Cluster, n *nodetest.Node, id meta.ShardID) (a broker.Abandoned) {
 	t.Helper()
 	var lost []meta.StorageID
 	self, _ := n.Broker.Identity()
@@ -53,7 +34,7 @@ func abandonAllBut(t *testing.T, c *servicetest.Cluster, n *servicetest.Node, id
 }
 
 // wantCut checks that cursors and commits of an earlier lineage are valid up to an offset and no further.
-func wantCut(t *testing.T, n *servicetest.Node, id meta.ShardID, earlier meta.Lineage, cut meta.Offset) {
+func wantCut(t *testing.T, n *nodetest.Node, id meta.ShardID, earlier meta.Lineage, cut meta.Offset) {
 	t.Helper()
 	current, err := n.Broker.Lead(t.Context(), id)
 	if err != nil {
@@ -74,24 +55,22 @@ func wantCut(t *testing.T, n *servicetest.Node, id meta.ShardID, earlier meta.Li
 // followers. Nothing is given up and the lineage stays.
 func TestALiveLeaderRebuildsTwoFollowersWithNewStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c *servicetest.Cluster
-		c = servicetest.StartCluster(t, 3, servicetest.Options{}, func(_ int, o *servicetest.Options) { o.Mover = byName{&c} })
-		brokertest.AwaitBrokers(c)
+		c := trio(t, nodetest.Options{})
 		id := streamLedBy(c, c.Nodes[0])
-		c.Archive(id, "archived")
-		before := c.Append(id, "in the log")
+		c.Nodes.Archive(id, "archived")
+		before := c.Nodes.Append(id, "in the log")
 		for _, n := range c.Nodes[1:] {
 			n.Kill()
 		}
 		for i, n := range c.Nodes[1:] {
-			n.Restart(vfstest.NewMem(uint64(8 + i)))
+			n.StartOn(vfstest.NewMem(uint64(8 + i)))
 		}
-		if after := c.Append(id, "after"); after.Lineage != before.Lineage {
+		if after := c.Nodes.Append(id, "after"); after.Lineage != before.Lineage {
 			t.Errorf("lineage = %d, want still %d", after.Lineage, before.Lineage)
 		}
 		brokertest.AwaitReplicas(c, 30*time.Second, id)
 		c.Nodes[0].Kill()
-		if got, want := c.Read(id, 0), []string{"first", "archived", "in the log", "after"}; !slices.Equal(got, want) {
+		if got, want := c.Nodes.Read(id, 0), []string{"first", "archived", "in the log", "after"}; !slices.Equal(got, want) {
 			t.Errorf("records on the rebuilt followers = %q, want %q", got, want)
 		}
 	})
@@ -99,11 +78,10 @@ func TestALiveLeaderRebuildsTwoFollowersWithNewStorage(t *testing.T) {
 
 func TestAbandonBesideALiveLeaderKeepsCursors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: 5 * time.Minute}, withoutMover)
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3, Flags: []string{"--hibernate-after=5m"}}.With(withoutMover))
 		leader := c.Nodes[0]
 		id := streamLedBy(c, leader)
-		c.Append(id, "second")
+		c.Nodes.Append(id, "second")
 		if _, err := leader.Broker.Abandon(t.Context(), id, nil, true); !errors.Is(err, meta.ErrInvalid) {
 			t.Fatalf("abandon of a healthy shard: %v, want a refusal", err)
 		}
@@ -111,18 +89,18 @@ func TestAbandonBesideALiveLeaderKeepsCursors(t *testing.T) {
 		for round := range 2 {
 			for i, n := range c.Nodes[1:] {
 				n.Kill()
-				n.Restart(vfstest.NewMem(uint64(10*round + 8 + i)))
+				n.StartOn(vfstest.NewMem(uint64(10*round + 8 + i)))
 			}
 			time.Sleep(time.Second)
 			abandons = append(abandons, abandonAllBut(t, c, leader, id))
-			c.Append(id, "new 1", "new 2")
+			c.Nodes.Append(id, "new 1", "new 2")
 			brokertest.AwaitReplicas(c, time.Minute, id)
 		}
 		if a, b := abandons[0].Next, abandons[1].Next; a != 2 || b != 4 {
 			t.Fatalf("the abandons kept offsets below %d and %d, want 2 and 4", a, b)
 		}
 		brokertest.AwaitHibernation(leader, 15*time.Minute, id)
-		c.Append(id, "awake")
+		c.Nodes.Append(id, "awake")
 		for _, a := range abandons {
 			wantCut(t, c.Leader(id), id, a.Old, a.Next)
 		}
@@ -131,21 +109,20 @@ func TestAbandonBesideALiveLeaderKeepsCursors(t *testing.T) {
 
 // staleSurvivor returns a cluster in which only node a runs. Its log ends in records that were
 // never committed; a later leader committed others at the same offsets.
-func staleSurvivor(t *testing.T, commit func(others *servicetest.Cluster, id meta.ShardID)) (*servicetest.Cluster, meta.ShardID) {
+func staleSurvivor(t *testing.T, commit func(others nodetest.Nodes, id meta.ShardID)) (*nodetest.Cluster, meta.ShardID) {
 	away := newCuts(3)
-	c := servicetest.StartCluster(t, 3, servicetest.Options{}, withoutMover, away.wrap)
-	brokertest.AwaitBrokers(c)
+	c := trio(t, nodetest.Options{}, withoutMover, away.wrap)
 	stale := c.Nodes[0]
 	id := streamLedBy(c, stale)
 	cut(c, stale, true)
 	for range 8 {
-		if err := stale.Broker.Append(t.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "never committed")}, func(broker.Result, error) {}); err != nil {
+		if err := stale.Broker.Append(t.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "never committed")}, func(broker.Result, error) {}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	away[0].Store(true)
 	time.Sleep(10 * time.Second)
-	commit(c.Without(stale), id)
+	commit(c.Nodes.Without(stale), id)
 	c.Nodes[1].Kill()
 	c.Nodes[2].Kill()
 	away[0].Store(false)
@@ -155,7 +132,7 @@ func staleSurvivor(t *testing.T, commit func(others *servicetest.Cluster, id met
 
 func TestCursorsAreNotValidInTheUncommittedTailOfASurvivor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, id := staleSurvivor(t, func(others *servicetest.Cluster, id meta.ShardID) { others.Append(id, "committed 1", "committed 2") })
+		c, id := staleSurvivor(t, func(others nodetest.Nodes, id meta.ShardID) { others.Append(id, "committed 1", "committed 2") })
 		a := abandonAllBut(t, c, c.Nodes[0], id)
 		if a.Source != broker.FromCopy || a.Next != 9 {
 			t.Fatalf("abandon = %+v, want the replica's 9 records kept", a)
@@ -167,10 +144,10 @@ func TestCursorsAreNotValidInTheUncommittedTailOfASurvivor(t *testing.T) {
 // The survivor's log is longer than the archive, but the archive proves that it is stale.
 func TestAbandonPrefersTheArchiveToAReplicaThatContradictsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, id := staleSurvivor(t, func(others *servicetest.Cluster, id meta.ShardID) { others.Archive(id, "archived") })
+		c, id := staleSurvivor(t, func(others nodetest.Nodes, id meta.ShardID) { others.Archive(id, "archived") })
 		a := abandonAllBut(t, c, c.Nodes[0], id)
-		c.Append(id, "after")
-		if got, want := c.Read(id, 0), []string{"first", "archived", "after"}; a.Source != broker.FromBucket || !slices.Equal(got, want) {
+		c.Nodes.Append(id, "after")
+		if got, want := c.Nodes.Read(id, 0), []string{"first", "archived", "after"}; a.Source != broker.FromBucket || !slices.Equal(got, want) {
 			t.Errorf("records after an abandon from the %s = %q, want %q from the bucket", a.Source, got, want)
 		}
 		wantCut(t, c.Nodes[0], id, a.Old, 2)
@@ -180,10 +157,10 @@ func TestAbandonPrefersTheArchiveToAReplicaThatContradictsIt(t *testing.T) {
 // The first record is corrupt and nothing is archived, so the next lineage uses every offset again.
 func TestNoCursorIsValidInADiscardedCorruptLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		n := nodetest.StartNode(t, nodetest.Options{})
 		id := n.Create("logs/app")
 		brokertest.Numbered(n.Append, id)
-		rot(t, n.FS, "record-0.")
+		rot(t, n.Disk, "record-0.")
 		brokertest.ReadLocally(n.Broker, id)
 		time.Sleep(time.Minute)
 		self, _ := n.Broker.Identity()
@@ -198,11 +175,12 @@ func TestNoCursorIsValidInADiscardedCorruptLog(t *testing.T) {
 
 func TestDescribeDoesNotWaitForAStoreThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		c := nodetest.Start(t, nodetest.Options{})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Append(id, "one")
 		n.Faults.Inject(fault.Fault{Delay: time.Hour, Times: 100})
-		ctx := n.Context()
+		ctx := c.Context()
 		d, err := n.Broker.Describe(ctx, id)
 		if err == nil || ctx.Err() != nil || !d.Held || d.Copy.Next != 1 {
 			t.Errorf("Describe = %+v, %v; want the replica's state and the store's error before the caller's deadline", d.Copy, err)

@@ -12,8 +12,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/storage/reader"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -52,17 +52,16 @@ func span(from, to meta.Offset) (all []meta.Offset) {
 // requests to the first byte, and knows who has the rest. It does not become a holder by that.
 func TestT11_AnyBrokerServesThePast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4})
 		id := c.Nodes[0].Create("logs/app")
 		for i := range 5 {
-			c.Archive(id, fmt.Sprint(i))
+			c.Nodes.Archive(id, fmt.Sprint(i))
 		}
-		c.Append(id, "in the log alone")
+		c.Nodes.Append(id, "in the log alone")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		row := state(t, c.Nodes[0], id)
 		leader := c.Leader(id)
-		for _, n := range c.Without(leader).Nodes {
+		for _, n := range c.Nodes.Without(leader) {
 			var other *meta.NotLeader
 			if got, err := past(t, n.Broker, id, 0); !slices.Equal(got, span(0, 5)) || !errors.As(err, &other) || other.Leader != leader.ID || other.Address == "" {
 				t.Errorf("broker %s serves %v, %v", n.ID, got, err)
@@ -93,13 +92,12 @@ func TestT11_AnyBrokerServesThePast(t *testing.T) {
 // Rows: T11. The leader and the quorum are lost: the past is read on, at once.
 func TestT11_ThePastNeedsNoQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3})
 		id := c.Nodes[0].Create("logs/app")
-		c.Archive(id, "0", "1", "2")
-		c.Append(id, "3")
+		c.Nodes.Archive(id, "0", "1", "2")
+		c.Nodes.Append(id, "3")
 		leader := c.Leader(id)
-		left := c.Without(leader).Nodes
+		left := c.Nodes.Without(leader)
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		left[0].Kill() // first: the two would find another leader
 		leader.Kill()
@@ -112,6 +110,7 @@ func TestT11_ThePastNeedsNoQuorum(t *testing.T) {
 		if p, err := r.Read(t.Context(), 0, 1); err != nil || p.Next != 3 || time.Since(began) > time.Second {
 			t.Errorf("after %v: %+v, %v", time.Since(began), p, err)
 		}
+		time.Sleep(10 * time.Second) // Until its lease ends, the reader is sent to the dead leader.
 		if p, err := r.Read(t.Context(), 3, 1); !broker.Waits(err) && !errors.Is(err, meta.ErrUnavailable) {
 			t.Errorf("above what the bucket has: %+v, %v", p, err)
 		}
@@ -122,11 +121,10 @@ func TestT11_ThePastNeedsNoQuorum(t *testing.T) {
 // moment ago does not pass for a sleeping one: who appended finds the record.
 func TestT14_ReadInItsSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: hibernateAfter()})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3, Flags: []string{hibernateAfter}})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "0")
-		c.Append(id, "1")
+		c.Nodes.Append(id, "0")
+		c.Nodes.Append(id, "1")
 		brokertest.AwaitHibernation(c.Nodes[0], 3*time.Hour+30*time.Minute, id)
 		row := state(t, c.Nodes[0], id)
 		if row.State != catalog.ShardHibernating {
@@ -143,7 +141,7 @@ func TestT14_ReadInItsSleep(t *testing.T) {
 		if now := state(t, c.Nodes[0], id); now.Revision != row.Revision {
 			t.Errorf("it was woken: %+v", now)
 		}
-		c.Append(id, "2")
+		c.Nodes.Append(id, "2")
 		for _, n := range c.Nodes {
 			if got, err := past(t, n.Broker, id, 0); len(got) != 3 && !errors.As(err, new(*meta.NotLeader)) {
 				t.Errorf("after it woke up: %v, %v", got, err)
@@ -156,14 +154,13 @@ func TestT14_ReadInItsSleep(t *testing.T) {
 // soon that it was deleted, and never sees what has its name now.
 func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4})
 		id := c.Nodes[0].Create("logs/app")
-		c.Archive(id, "old 0")
-		c.Archive(id, "old 1")
+		c.Nodes.Archive(id, "old 0")
+		c.Nodes.Archive(id, "old 1")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
-		readers := map[*servicetest.Node]*reader.Cursor{}
-		for _, n := range c.Without(c.Leader(id)).Nodes {
+		readers := map[*nodetest.Node]*reader.Cursor{}
+		for _, n := range c.Nodes.Without(c.Leader(id)) {
 			r, err := n.Broker.Reads().OpenAt(t.Context(), id, 0)
 			if err != nil {
 				t.Fatal(err)
@@ -176,7 +173,7 @@ func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 		}
 		c.Leader(id).Delete(id)
 		again := c.Nodes[0].Create("logs/app")
-		c.Archive(again, "new")
+		c.Nodes.Archive(again, "new")
 		time.Sleep(6 * time.Second)
 		for n, r := range readers {
 			if p, err := r.Read(t.Context(), 0, 1); !errors.Is(err, meta.ErrDeleted) {
@@ -192,11 +189,10 @@ func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 // Rows: T4. What was trimmed is refused with the start that holds, by every broker.
 func TestT4_ThePastBeginsAtTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3})
 		id := c.Nodes[0].Create("logs/app")
 		for i := range 5 {
-			c.Archive(id, fmt.Sprint(i))
+			c.Nodes.Archive(id, fmt.Sprint(i))
 		}
 		if _, err := c.Leader(id).Broker.Trim(t.Context(), id, 3); err != nil {
 			t.Fatal(err)

@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // Whoever leads by now gives a batch that is sent again its first answer.
@@ -19,7 +19,7 @@ import (
 // Rows: W11, C3, E31, B24, B151
 func TestW11_RetriesOverFailovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := trio(t, nodetest.Options{})
 		id := c.Nodes[0].Create("logs/app")
 		p := producer(5)
 		var (
@@ -37,13 +37,13 @@ func TestW11_RetriesOverFailovers(t *testing.T) {
 			for range 5 {
 				add()
 			}
-			c.Archive(id, fmt.Sprint(len(values)))
+			c.Nodes.Archive(id, fmt.Sprint(len(values)))
 			values, batches, answers = append(values, fmt.Sprint(len(values))), append(batches, nil), append(answers, broker.Result{})
 			lost := c.Leader(id)
-			if err := lost.Broker.Checkpoint(lost.Context()); err != nil {
+			if err := lost.Broker.Checkpoint(c.Context()); err != nil {
 				t.Fatal(err)
 			}
-			disk := stops[stop](lost)
+			stops[stop](lost)
 			for i, b := range batches {
 				if b == nil {
 					continue
@@ -53,11 +53,11 @@ func TestW11_RetriesOverFailovers(t *testing.T) {
 				}
 			}
 			add()
-			lost.Restart(disk)
+			lost.Start()
 			brokertest.AwaitReplicas(c, 10*time.Second, id)
 			c.Lead(lost, id)
 		}
-		want(t, c.Read(id, 0), values...)
+		want(t, c.Nodes.Read(id, 0), values...)
 	})
 }
 
@@ -65,7 +65,7 @@ func TestW11_RetriesOverFailovers(t *testing.T) {
 // others go on without the batch; when that broker leads again its sender tries once more.
 func overlay(t *testing.T, twins replica.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Twins: broker.Twins{Cores: twins}})
+		c := trio(t, nodetest.Options{Tune: brokertest.Mutated(broker.Twins{Cores: twins})})
 		id := c.Nodes[0].Create("logs/app")
 		p := producer(5)
 		mustSendTo(t, c, id, p.next("0"))
@@ -78,15 +78,16 @@ func overlay(t *testing.T, twins replica.Twins) (err error) {
 			t.Fatalf("acknowledged by nobody: %+v", r)
 		}
 		<-ctx.Done()
-		if failed := old.Broker.Checkpoint(old.Context()); failed != nil {
+		if failed := old.Broker.Checkpoint(c.Context()); failed != nil {
 			t.Fatal(failed)
 		}
-		old.Restart(stops["killed"](old))
+		stops["killed"](old)
+		old.Start()
 		cut(c, old, true)
-		c.Without(old).Append(id, "1")
+		c.Nodes.Without(old).Append(id, "1")
 		cut(c, old, false)
 		time.Sleep(20 * time.Second)
-		if err = c.TryLead(old.Context(), old, id); err != nil {
+		if err = c.TryLead(c.Context(), old, id); err != nil {
 			return
 		}
 		r, failed := send(old, id, lost)
@@ -94,7 +95,7 @@ func overlay(t *testing.T, twins replica.Twins) (err error) {
 			err = fmt.Errorf("what was never committed, sent again: %+v, %w", r, failed)
 			return
 		}
-		want(t, c.Read(id, 0), "0", "1", "lost on the way")
+		want(t, c.Nodes.Read(id, 0), "0", "1", "lost on the way")
 	})
 	return err
 }
@@ -111,21 +112,21 @@ func TestW11_UncommittedAndCheckpointed(t *testing.T) {
 // without any: all copies are the same, and the next record is taken at once.
 func TestB21_QuickLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := trio(t, nodetest.Options{})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "first")
+		c.Nodes.Append(id, "first")
 		values := []string{"first"}
 		for round := range 12 {
 			n := c.Nodes[round%3]
 			c.Lead(n, id)
 			if round < 6 {
 				v := fmt.Sprint(round)
-				c.Append(id, v)
+				c.Nodes.Append(id, v)
 				values = append(values, v)
 			}
 		}
 		began := time.Now()
-		c.Append(id, "last")
+		c.Nodes.Append(id, "last")
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("the next record took %v", took)
 		}

@@ -3,7 +3,6 @@ package broker_test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,14 +11,12 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
-	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -38,9 +35,9 @@ func (h manifestHook) Put(ctx context.Context, key string, body bucket.Body, o b
 }
 
 // streamLedBy creates a stream with one record and makes a node its leader.
-func streamLedBy(c *servicetest.Cluster, n *servicetest.Node) meta.ShardID {
+func streamLedBy(c *nodetest.Cluster, n *nodetest.Node) meta.ShardID {
 	id := n.Create("logs/app")
-	c.Append(id, "first")
+	c.Nodes.Append(id, "first")
 	c.Lead(n, id)
 	brokertest.AwaitReplicas(c, 10*time.Second, id)
 	return id
@@ -56,26 +53,26 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 		t.Run(fmt.Sprint(earlier, " earlier archives"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var armed, stalled atomic.Bool
-				disk, resume := vfstest.NewMem(1), make(chan struct{})
-				slow := vfstest.NewFault(disk)
-				slow.Hook(func(o vfstest.Op) {
+				resume := make(chan struct{})
+				stall := func(o vfstest.Op) {
 					if o.Kind.Changes() && stalled.Load() {
 						<-resume
 					}
-				}, nil)
+				}
 				store := manifestHook{mem.New("test"), func() { stalled.Store(armed.Load()) }}
-				c := servicetest.StartCluster(t, 3, servicetest.Options{World: servicetest.World{Bucket: store}}, func(i int, o *servicetest.Options) {
-					if i == 0 {
+				c := nodetest.Start(t, nodetest.Options{Brokers: 3, Bucket: store, Flags: []string{segmentsOnly}}.With(func(n *nodetest.Node, o *node.Options) {
+					if index(n) == 0 {
+						slow := vfstest.NewFault(o.FS)
+						slow.Hook(stall, nil)
 						o.FS = slow
 					}
-				})
-				brokertest.AwaitBrokers(c)
+				}))
 				leader, lost, lagging := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 				id := streamLedBy(c, leader)
 				want := []string{"first"}
 				cut(c, lagging, true)
 				for range earlier {
-					c.Archive(id, "earlier")
+					c.Nodes.Archive(id, "earlier")
 					want = append(want, "earlier")
 				}
 
@@ -83,7 +80,7 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 				archived, checkpointed := make(chan struct{}), make(chan error)
 				go func() {
 					defer close(archived)
-					c.Archive(id, "archived")
+					c.Nodes.Archive(id, "archived")
 				}()
 				brokertest.Await(t, 2*time.Second, "the manifest to be written", func() bool { return stalled.Load() })
 				go func() { checkpointed <- leader.Broker.Checkpoint(t.Context()) }()
@@ -95,15 +92,14 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 					t.Fatal(err)
 				}
 
-				left := disk.KillClone()
 				leader.Kill()
 				lost.Kill()
 				cut(c, lagging, false)
-				lost.Restart(vfstest.NewMem(9))
+				lost.StartOn(vfstest.NewMem(9))
 				time.Sleep(10 * time.Second)
-				leader.Restart(left)
-				c.Append(id, "after")
-				if got, want := c.Read(id, 0), append(want, "archived", "after"); !slices.Equal(got, want) {
+				leader.Start()
+				c.Nodes.Append(id, "after")
+				if got, want := c.Nodes.Read(id, 0), append(want, "archived", "after"); !slices.Equal(got, want) {
 					t.Errorf("records = %q, want %q", got, want)
 				}
 			})
@@ -115,8 +111,7 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 // broker that has lost its replica is no part of such a majority.
 func TestAFullFollowerIsSentWhatAQuorumNeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{}, withoutMover)
-		brokertest.AwaitBrokers(c)
+		c := trio(t, nodetest.Options{}, withoutMover)
 		leader, full, lost := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		id := streamLedBy(c, leader)
 		for log := full.Broker.Log(); ; {
@@ -130,14 +125,16 @@ func TestAFullFollowerIsSentWhatAQuorumNeeds(t *testing.T) {
 			defer release()
 		}
 		lost.Kill()
-		lost.Restart(vfstest.NewMem(9))
+		lost.StartOn(vfstest.NewMem(9))
 		time.Sleep(10 * time.Second) // the leader has heard that the follower's log is full
-		c.Append(id, "needs the full follower")
+		c.Nodes.Append(id, "needs the full follower")
 	})
 }
 
 // withoutMover keeps the controller from replacing members.
-func withoutMover(_ int, o *servicetest.Options) { o.Mover = nil }
+func withoutMover(n *nodetest.Node, o *node.Options) {
+	nodetest.TuneTransport(func(_ *nodetest.Node, calls *node.Transport) { calls.Mover = nil })(n, o)
+}
 
 // progressBound is how soon after the last fault a healthy majority serves, in virtual time.
 const progressBound = 45 * time.Second
@@ -162,7 +159,7 @@ func (w *clusterWalk) withoutOne() (checked int) {
 		n.Faults.Clear()
 		cut(w.c, n, false)
 	}
-	for _, n := range w.c.Without(down).Nodes {
+	for _, n := range w.c.Nodes.Without(down) {
 		if n.Broker == nil {
 			w.start(n)
 		}
@@ -172,7 +169,7 @@ func (w *clusterWalk) withoutOne() (checked int) {
 	for _, id := range w.ids {
 		w.number++
 		value := fmt.Sprintf("%d:0 v", w.number)
-		r, err := w.c.Send(ctx, id, broker.Append{Batch: producer(int64(w.number)).next(value)})
+		r, err := w.c.Nodes.Send(ctx, id, broker.Append{Batch: producer(int64(w.number)).next(value)})
 		switch {
 		case err == nil:
 			w.history.note(id, r, []string{value})
@@ -193,7 +190,7 @@ func (w *clusterWalk) resend(id meta.ShardID, number int, value string) {
 	w.producers.Go(func() {
 		for !w.over.Load() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			r, err := w.c.Send(ctx, id, broker.Append{Batch: producer(int64(number)).next(value)})
+			r, err := w.c.Nodes.Send(ctx, id, broker.Append{Batch: producer(int64(number)).next(value)})
 			cancel()
 			if err == nil {
 				w.history.note(id, r, []string{value})
@@ -234,21 +231,9 @@ func TestD5_AHealthyMajorityServes(t *testing.T) {
 }
 
 func walkForProgress(t *testing.T, seed uint64) {
-	w := &clusterWalk{r: rand.New(rand.NewPCG(seed, 4)), kv: memkv.New(memkv.Options{}), cuts: newCuts(4), clocks: make([]atomic.Int64, 4)}
-	o := servicetest.Options{
-		World: servicetest.World{KV: w.kv}, FileSize: 256 << 10, Budget: 16 << 20, Purge: time.Minute,
-		Defaults: catalog.StreamConfig{SegmentAge: time.Second},
-	}
-	if seed%3 == 0 {
-		o.Mode = wal.Periodic
-	}
-	j := &journal{}
-	w.c = servicetest.StartCluster(t, 3+int(seed%2), o, w.cuts.wrap, func(i int, o *servicetest.Options) {
-		o.Logger = j.Logger().With("node", string(rune('a'+i)))
-		o.Now = func() time.Time { return time.Now().Add(time.Duration(w.clocks[i].Load())) }
-	})
-	w.history = &history{t: t, rest: time.Second, acked: map[meta.ShardID]map[meta.Offset]string{}, read: func(id meta.ShardID) []string { return w.c.Read(id, 0) }}
-	time.Sleep(2 * time.Second)
+	w := newClusterWalk(seed, 4)
+	j := w.startCluster(t, seed, "--segment-age=1s")
+	w.history = &history{t: t, rest: time.Second, acked: map[meta.ShardID]map[meta.Offset]string{}, read: func(id meta.ShardID) []string { return w.c.Nodes.Read(id, 0) }}
 	defer func() {
 		if t.Failed() {
 			t.Logf("faults:\n%s\nbroker logs:\n%s", strings.Join(w.log, "\n"), j.End(100))

@@ -12,40 +12,46 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // ports holds the pairs of brokers (from, to) between which calls hang.
 type ports struct{ hung sync.Map }
 
-func (p *ports) wire(_ int, o *servicetest.Options) {
-	from := o.ID
-	o.Probe = func(ctx context.Context, to catalog.BrokerRow) error {
-		if _, hung := p.hung.Load([2]meta.BrokerID{from, to.ID}); hung {
-			<-ctx.Done()
+// wire is the [nodetest.Tune] that makes the probes between those pairs hang.
+func (p *ports) wire(n *nodetest.Node, o *node.Options) {
+	nodetest.TuneTransport(func(_ *nodetest.Node, calls *node.Transport) {
+		probe := calls.Probe
+		calls.Probe = func(ctx context.Context, to catalog.BrokerRow) (fitness.Answer, error) {
+			if _, hung := p.hung.Load([2]meta.BrokerID{n.ID, to.ID}); hung {
+				<-ctx.Done()
+				return fitness.Answer{}, ctx.Err()
+			}
+			return probe(ctx, to)
 		}
-		return ctx.Err()
-	}
+	})(n, o)
 }
 
-func (p *ports) hang(to *servicetest.Node, from ...*servicetest.Node) {
+func (p *ports) hang(to *nodetest.Node, from ...*nodetest.Node) {
 	for _, n := range from {
 		p.hung.Store([2]meta.BrokerID{n.ID, to.ID}, true)
 	}
 }
 
 // openStreams creates streams and appends a record to each.
-func openStreams(c *servicetest.Cluster, prefix string, n int) (ids []meta.ShardID) {
+func openStreams(nodes nodetest.Nodes, prefix string, n int) (ids []meta.ShardID) {
 	for i := range n {
-		id := c.Nodes[0].Create(fmt.Sprint("logs/", prefix, i))
-		c.Append(id, "first")
+		id := nodes[0].Create(fmt.Sprint("logs/", prefix, i))
+		nodes.Append(id, "first")
 		ids = append(ids, id)
 	}
 	return ids
 }
 
-func countLed(c *servicetest.Cluster, ids []meta.ShardID, by *servicetest.Node) (n int) {
+func countLed(c *nodetest.Cluster, ids []meta.ShardID, by *nodetest.Node) (n int) {
 	for _, id := range ids {
 		if c.Leader(id) == by {
 			n++
@@ -54,7 +60,7 @@ func countLed(c *servicetest.Cluster, ids []meta.ShardID, by *servicetest.Node) 
 	return n
 }
 
-func shardRow(c *servicetest.Cluster, id meta.ShardID) catalog.ShardRow {
+func shardRow(c *nodetest.Cluster, id meta.ShardID) catalog.ShardRow {
 	c.T.Helper()
 	row, err := c.Nodes[0].Catalog.Shard(c.T.Context(), id)
 	if err != nil {
@@ -69,16 +75,15 @@ func TestABrokerWhosePortHangsLeadsNothing(t *testing.T) {
 	for victim := range 2 { // node a is the controller
 		synctest.Test(t, func(t *testing.T) {
 			var p ports
-			c := servicetest.StartCluster(t, 3, servicetest.Options{}, p.wire)
-			brokertest.AwaitBrokers(c)
+			c := trio(t, nodetest.Options{}, p.wire)
 			hung := c.Nodes[victim]
-			ids := openStreams(c, "old", 90) // enough for the controller to balance them
+			ids := openStreams(c.Nodes, "old", 90) // enough for the controller to balance them
 			if countLed(c, ids, hung) == 0 {
 				t.Fatalf("node %s leads nothing", hung.ID)
 			}
 			p.hang(hung, c.Nodes...)
 			time.Sleep(15 * time.Second)
-			ids = append(ids, openStreams(c.Without(hung), "new", 12)...)
+			ids = append(ids, openStreams(c.Nodes.Without(hung), "new", 12)...)
 			for _, wait := range []time.Duration{0, 3 * time.Minute} {
 				time.Sleep(wait)
 				if n := countLed(c, ids, hung); n > 0 {
@@ -99,13 +104,12 @@ func TestABrokerWhosePortHangsLeadsNothing(t *testing.T) {
 func TestABrokerWhosePortHangsIsNoSuccessorAndNoNewMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p ports
-		c := servicetest.StartCluster(t, 4, servicetest.Options{}, p.wire)
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4}.With(p.wire))
 		hung, stopping := c.Nodes[3], c.Nodes[2]
-		ids := openStreams(c, "old", 16)
+		ids := openStreams(c.Nodes, "old", 16)
 		p.hang(hung, c.Nodes...)
 		time.Sleep(15 * time.Second)
-		for _, id := range openStreams(c, "new", 8) {
+		for _, id := range openStreams(c.Nodes, "new", 8) {
 			if row := shardRow(c, id); len(row.Members) != 3 || slices.ContainsFunc(row.Members, func(m meta.Member) bool { return m.Broker == hung.ID }) {
 				t.Errorf("members of a new shard = %v, want three without node %s", row.Members, hung.ID)
 			}
@@ -121,13 +125,12 @@ func TestABrokerWhosePortHangsIsNoSuccessorAndNoNewMember(t *testing.T) {
 func TestABrokerTakesOverFromALeaderThatOnlyItCannotCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p ports
-		c := servicetest.StartCluster(t, 3, servicetest.Options{}, p.wire)
-		brokertest.AwaitBrokers(c)
+		c := trio(t, nodetest.Options{}, p.wire)
 		leader, asked := c.Nodes[1], c.Nodes[2]
 		id := streamLedBy(c, leader)
 		p.hang(leader, asked)
 		time.Sleep(15 * time.Second)
-		c.Without(leader).From(1).Append(id, "second")
+		c.Nodes.Without(leader).From(1).Append(id, "second")
 		if c.Leader(id) == leader {
 			t.Errorf("node %s still sends its clients to node %s", asked.ID, leader.ID)
 		}
@@ -138,20 +141,19 @@ func TestABrokerTakesOverFromALeaderThatOnlyItCannotCall(t *testing.T) {
 // shard over by itself and does not take it back.
 func TestAnIsolatedLeaderHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3})
 		isolated := c.Nodes[1]
 		id := streamLedBy(c, isolated)
 		cut(c, isolated, true)
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if _, err := c.From(1).Send(ctx, id, broker.Append{Batch: producer(1).next("second")}); err != nil {
+		if _, err := c.Nodes.From(1).Send(ctx, id, broker.Append{Batch: producer(1).next("second")}); err != nil {
 			t.Fatalf("a client that asks the isolated leader first: %v", err)
 		}
 		epoch := shardRow(c, id).Epoch
 		for range 5 {
 			time.Sleep(3 * time.Second)
-			c.From(1).Append(id, "more")
+			c.Nodes.From(1).Append(id, "more")
 		}
 		if got := shardRow(c, id).Epoch; got != epoch {
 			t.Errorf("epoch = %d, want still %d: the isolated broker deposed a working leader", got, epoch)

@@ -3,9 +3,7 @@ package broker_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // Rows: C2, T4. A reader stays with a broker that led and now follows. What the next leader
@@ -28,16 +25,15 @@ func TestC2_AReaderOutlivesALeadership(t *testing.T) {
 
 func outlive(t *testing.T, cut bool) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3})
 		id := c.Nodes[0].Create("logs/app")
-		others := c // who may be asked to append
+		others := c.Nodes // who may be asked to append
 		var want []string
 		archive := func(v string) {
 			t.Helper()
 			want = append(want, v)
 			if err := others.Do(t.Context(), func(b *broker.Broker) error {
-				_, err := servicetest.SendTo(t.Context(), b, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v), Level: replica.Archive})
+				_, err := nodetest.SendTo(t.Context(), b, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), v), Level: replica.Archive})
 				return err
 			}); err != nil {
 				t.Fatal(err)
@@ -54,11 +50,11 @@ func outlive(t *testing.T, cut bool) {
 			t.Fatalf("%+v, %v", p, err)
 		}
 		old.Broker.HandOver(t.Context())
-		others = &servicetest.Cluster{T: t, Peers: c.Peers, Nodes: slices.DeleteFunc(slices.Clone(c.Nodes), func(n *servicetest.Node) bool { return n == old })}
-		for _, n := range others.Nodes {
+		others = c.Nodes.Without(old)
+		for _, n := range others {
 			if cut {
-				c.Peers.Cut(n.ID, old.ID)
-				c.Peers.Cut(old.ID, n.ID)
+				c.Cut(n, old)
+				c.Cut(old, n)
 			}
 		}
 		var between time.Time
@@ -72,9 +68,9 @@ func outlive(t *testing.T, cut bool) {
 		if c.Leader(id) == old {
 			t.Fatal("nobody else leads")
 		}
-		for _, n := range others.Nodes {
-			c.Peers.Heal(n.ID, old.ID)
-			c.Peers.Heal(old.ID, n.ID)
+		for _, n := range others {
+			c.Heal(n, old)
+			c.Heal(old, n)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -108,11 +104,10 @@ func outlive(t *testing.T, cut bool) {
 // asked for an offset that only that one has. It does not say that there is none.
 func TestC2_ADeposedLeaderKnowsNoTail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cuts := make([]atomic.Bool, 3)
-		c := servicetest.StartCluster(t, 3, servicetest.Options{}, func(i int, o *servicetest.Options) { o.KV = cutKV{o.KV, &cuts[i]} })
-		brokertest.AwaitBrokers(c)
+		cuts := newCuts(3)
+		c := trio(t, nodetest.Options{}, cuts.wrap)
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "before")
+		c.Nodes.Append(id, "before")
 		old := c.Leader(id)
 		r, err := old.Broker.Reads().Open(t.Context(), id)
 		if err != nil {
@@ -124,8 +119,8 @@ func TestC2_ADeposedLeaderKnowsNoTail(t *testing.T) {
 				cuts[i].Store(true)
 				continue
 			}
-			c.Peers.Cut(n.ID, old.ID)
-			c.Peers.Cut(old.ID, n.ID)
+			c.Cut(n, old)
+			c.Cut(old, n)
 		}
 		if ends, err := r.Ends(); err != nil || ends.Tail != 1 {
 			t.Fatalf("%+v, %v", ends, err)

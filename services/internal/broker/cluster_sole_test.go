@@ -12,8 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // laggingKV is a broker's connection to the catalog, with faults that a test turns on.
@@ -51,18 +50,18 @@ func (k *laggingKV) Commit(ctx context.Context, tx catalog.Transaction) (catalog
 
 // soleMember is a cluster of two brokers, and a shard that only the first one holds and nobody leads yet.
 type soleMember struct {
-	*servicetest.Cluster
-	member, other *servicetest.Node
+	*nodetest.Cluster
+	member, other *nodetest.Node
 	kv            [2]laggingKV
 	id            meta.ShardID
 }
 
 func newSoleMember(t *testing.T) *soleMember {
 	c := &soleMember{}
-	c.Cluster = servicetest.StartCluster(t, 2, servicetest.Options{Copies: 1}, func(i int, o *servicetest.Options) {
-		c.kv[i].KV, o.KV = o.KV, &c.kv[i]
-	})
-	brokertest.AwaitBrokers(c.Cluster)
+	c.Cluster = nodetest.Start(t, nodetest.Options{Brokers: 2, Flags: []string{"--replicas=1"}}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+		c.kv[index(n)].KV = kv
+		return &c.kv[index(n)]
+	})))
 	c.member, c.other = c.Nodes[0], c.Nodes[1]
 	c.id = c.other.Create("logs/app")
 	self, _ := c.member.Broker.Identity()
@@ -108,9 +107,9 @@ func TestTheOnlyMemberFollowsAnEpochThatAnotherBrokerGranted(t *testing.T) {
 				c.grant(wrongBoot)
 				c.kv[0].slowGets.Store(false)
 				time.Sleep(2 * time.Second)
-				c.Append(c.id, "kept")
+				c.Nodes.Append(c.id, "kept")
 				c.hold(c.member.ID, c.other.ID)
-				if got := c.Read(c.id, 0); !slices.Equal(got, []string{"kept"}) {
+				if got := c.Nodes.Read(c.id, 0); !slices.Equal(got, []string{"kept"}) {
 					t.Errorf("records = %q, want the one that was appended", got)
 				}
 			})
@@ -122,7 +121,7 @@ func TestTheOnlyMemberFollowsAnEpochThatWasGrantedAsTheOthersLeft(t *testing.T) 
 	for range 10 { // The watch and the change of members may see the row in either order.
 		synctest.Test(t, func(t *testing.T) {
 			c := newSoleMember(t)
-			c.Append(c.id, "kept")
+			c.Nodes.Append(c.id, "kept")
 			c.hold(c.member.ID, c.other.ID)
 			time.Sleep(time.Second)
 			c.kv[0].afterCommit.Store(new(func() { c.grant(true) }))
@@ -143,11 +142,11 @@ func TestABrokerWithOldRegistrationsLeavesTheOnlyMemberItsEpoch(t *testing.T) {
 		if err := c.member.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		c.member.Restart(c.member.Disk())
+		c.member.Start()
 		time.Sleep(3 * time.Second)
 		c.member.Append(c.id, "one")
 		before := shardRow(c.Cluster, c.id).Epoch
-		c.From(1).Append(c.id, "two")
+		c.Nodes.From(1).Append(c.id, "two")
 		if after := shardRow(c.Cluster, c.id).Epoch; after != before {
 			t.Errorf("a request to the other broker moved the epoch from %d to %d", before, after)
 		}

@@ -15,37 +15,36 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A record that was acknowledged is there after each broker was lost in turn.
 func TestD5_AcknowledgedSurvivesEachBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3})
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for round := range 6 {
 			for i := range 20 {
 				v := fmt.Sprintf("%d.%d", round, i)
-				c.Append(id, v)
+				c.Nodes.Append(id, v)
 				want = append(want, v)
 			}
-			if got := c.Read(id, 0); !slices.Equal(got, want) {
+			if got := c.Nodes.Read(id, 0); !slices.Equal(got, want) {
 				t.Fatalf("round %d: %d records, want %d", round, len(got), len(want))
 			}
 			lost := c.Leader(id)
 			lost.Kill()
-			c.Append(id, "after")
+			c.Nodes.Append(id, "after")
 			want = append(want, "after")
-			lost.Restart(nil)
+			lost.Start()
 			brokertest.AwaitReplicas(c, 10*time.Second, id)
 		}
-		if got := c.Read(id, 0); !slices.Equal(got, want) {
+		if got := c.Nodes.Read(id, 0); !slices.Equal(got, want) {
 			t.Errorf("%d records, want %d", len(got), len(want))
 		}
 	})
@@ -55,24 +54,23 @@ func TestD5_AcknowledgedSurvivesEachBroker(t *testing.T) {
 // without the one that left, which forgets its copy.
 func TestE23_AMemberIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4})
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		add := func(v string) {
 			t.Helper()
-			c.Append(id, v)
+			c.Nodes.Append(id, v)
 			want = append(want, v)
 		}
 		for i := range 50 {
 			add(fmt.Sprint("before ", i))
 		}
 		leader := c.Leader(id)
-		row, err := leader.Catalog.Shard(leader.Context(), id)
+		row, err := leader.Catalog.Shard(c.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var leaves, joins *servicetest.Node
+		var leaves, joins *nodetest.Node
 		for _, n := range c.Nodes {
 			self, _ := n.Broker.Identity()
 			switch _, member := row.Member(self.Broker); {
@@ -85,20 +83,20 @@ func TestE23_AMemberIsReplaced(t *testing.T) {
 		gone, _ := leaves.Broker.Identity()
 		comes, _ := joins.Broker.Identity()
 		members := append(slices.DeleteFunc(slices.Clone(row.Members), func(m meta.Member) bool { return m == gone }), comes)
-		if err := leader.Broker.Move(leader.Context(), id, members); err != nil {
+		if err := leader.Broker.Move(c.Context(), id, members); err != nil {
 			t.Fatal(err)
 		}
 		add("after")
 		brokertest.Await(t, 5*time.Second, "the old replica to be dropped", func() bool {
 			return leaves.Broker.Number(id) == 0
 		})
-		if d, err := leaves.Broker.Describe(leaves.Context(), id); err != nil || d.Held {
+		if d, err := leaves.Broker.Describe(c.Context(), id); err != nil || d.Held {
 			t.Errorf("the copy that left is still there: %+v, %v", d.Copy, err)
 		}
 		leaves.Kill()
 		leader.Kill() // the newcomer and the third have it all
 		add("without both")
-		if got := c.Read(id, 0); !slices.Equal(got, want) {
+		if got := c.Nodes.Read(id, 0); !slices.Equal(got, want) {
 			t.Errorf("%d records, want %d", len(got), len(want))
 		}
 	})
@@ -109,17 +107,16 @@ func TestE23_AMemberIsReplaced(t *testing.T) {
 // Rows: E33
 func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "x")
+		c.Nodes.Append(id, "x")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		leader := c.Leader(id)
-		row, err := leader.Catalog.Shard(leader.Context(), id)
+		row, err := leader.Catalog.Shard(c.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		members, leaves := slices.Clone(row.Members), (*servicetest.Node)(nil)
+		members, leaves := slices.Clone(row.Members), (*nodetest.Node)(nil)
 		for _, n := range c.Nodes {
 			self, _ := n.Broker.Identity()
 			switch i := slices.Index(members, self); {
@@ -130,7 +127,7 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 			}
 		}
 		first := leaves.Broker.Instance(id)
-		if err := leader.Broker.Move(leader.Context(), id, members); err != nil {
+		if err := leader.Broker.Move(c.Context(), id, members); err != nil {
 			t.Fatal(err)
 		}
 		brokertest.Await(t, 10*time.Second, "the old replica to be dropped", func() bool {
@@ -139,7 +136,7 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 		if now := leaves.Broker.Instance(id); first == 0 || now != 0 {
 			t.Fatalf("the copy was instance %d, and after it left it is %d", first, now)
 		}
-		if err := leaves.Broker.Follow(leaves.Context(), row); err != nil {
+		if err := leaves.Broker.Follow(c.Context(), row); err != nil {
 			t.Fatal(err)
 		}
 		if again := leaves.Broker.Instance(id); again == 0 || again == first {
@@ -152,22 +149,21 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 // what it is, a stranger, and given what the others hold.
 func TestD4_WipedBrokersAreFilledAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3})
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for i, n := range c.Nodes {
 			for j := range 10 {
 				v := fmt.Sprintf("%d.%d", i, j)
-				c.Append(id, v)
+				c.Nodes.Append(id, v)
 				want = append(want, v)
 			}
 			n.Kill()
 			time.Sleep(10 * time.Second)
-			n.Restart(vfstest.NewMem(uint64(10 + i)))
+			n.StartOn(vfstest.NewMem(uint64(10 + i)))
 			time.Sleep(time.Minute)
 		}
-		if got := c.Read(id, 0); !slices.Equal(got, want) {
+		if got := c.Nodes.Read(id, 0); !slices.Equal(got, want) {
 			t.Errorf("%d records, want %d", len(got), len(want))
 		}
 	})
@@ -178,34 +174,33 @@ func TestD4_WipedBrokersAreFilledAgain(t *testing.T) {
 // from the furthest copy and says what is given up.
 func TestD13_AllStrangersWaitForAWord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Mode: wal.Periodic})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3, Flags: []string{"--fsync=periodic"}})
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for i := range 100 {
 			want = append(want, fmt.Sprint(i))
-			c.Append(id, want[i])
+			c.Nodes.Append(id, want[i])
 			if i < 80 { // a flush comes every 250 ms; the last ones are met by none
 				time.Sleep(7 * time.Millisecond)
 			}
 		}
 		var disks []*vfstest.Mem
 		for _, n := range c.Nodes {
-			disks = append(disks, n.Disk().CrashClone(vfstest.CrashOptions{}))
+			disks = append(disks, n.Disk.CrashClone(vfstest.CrashOptions{}))
 		}
 		for _, n := range c.Nodes {
 			n.Kill()
 		}
 		for i, n := range c.Nodes {
-			n.BootID = "another"
-			n.Restart(disks[i])
+			n.Flags = append(n.Flags, "--test-boot-id=another")
+			n.StartOn(disks[i])
 		}
 		time.Sleep(5 * time.Second)
 		row, err := c.Nodes[0].Catalog.Shard(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = c.Nodes[0].Send(c.Nodes[0].Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "too early")})
+		_, err = c.Nodes[0].Send(c.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "too early")})
 		var waits *meta.NoQuorum
 		if !errors.As(err, &waits) || len(waits.Waiting) != 3 {
 			t.Fatalf("an append to a shard of strangers: %v", err)
@@ -224,13 +219,13 @@ func TestD13_AllStrangersWaitForAWord(t *testing.T) {
 			lost = append(lost, m.Storage)
 		}
 		var a broker.Abandoned
-		if err := c.Do(t.Context(), func(b *broker.Broker) (err error) {
+		if err := c.Nodes.Do(t.Context(), func(b *broker.Broker) (err error) {
 			a, err = b.Abandon(t.Context(), id, lost, false)
 			return err
 		}); err != nil {
 			t.Fatal(err)
 		}
-		got := c.Read(id, 0)
+		got := c.Nodes.Read(id, 0)
 		if len(got) == 0 || len(got) == len(want) || !slices.Equal(got, want[:len(got)]) || a.Next != meta.Offset(len(got)) || a.Source != broker.FromCopy {
 			t.Errorf("%d of %d records are left, the abandon said %+v", len(got), len(want), a)
 		}
@@ -245,18 +240,18 @@ func TestD13_AllStrangersWaitForAWord(t *testing.T) {
 // producers are slowed down in time, so that there is room for what makes room.
 func TestW4_SmallFollowersDoNotStopALargeLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{}, func(i int, o *servicetest.Options) {
-			o.Budget, o.FileSize = 64<<20, 4<<20
-			if i > 0 {
-				o.Budget = 32 << 20
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3}.With(func(n *nodetest.Node, o *node.Options) {
+			budget := int64(64 << 20)
+			if index(n) > 0 {
+				budget /= 2
 			}
-		})
-		brokertest.AwaitBrokers(c)
+			nodetest.SmallLog(budget, 4<<20)(n, o)
+		}))
 		large := c.Nodes[0]
 		var id meta.ShardID
 		for i := 0; i == 0 || c.Leader(id) != large; i++ {
 			id = large.Create(fmt.Sprint("logs/", i))
-			c.Append(id, "first")
+			c.Nodes.Append(id, "first")
 		}
 		for _, n := range c.Nodes {
 			n.Faults.Outage(bucket.ErrUnavailable)
@@ -266,7 +261,7 @@ func TestW4_SmallFollowersDoNotStopALargeLeader(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 			// The controller may give the shard another leader meanwhile.
-			_, err := c.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.Producer{ID: int64(stored + throttled)}, value)})
+			_, err := c.Nodes.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.Producer{ID: int64(stored + throttled)}, value)})
 			var full *meta.Throttled
 			switch {
 			case err == nil:
@@ -294,7 +289,7 @@ func TestW4_SmallFollowersDoNotStopALargeLeader(t *testing.T) {
 		if stored != before+60 {
 			t.Errorf("with the bucket back %d of 60 records were stored", stored-before)
 		}
-		if got := c.Read(id, 0); len(got) != stored {
+		if got := c.Nodes.Read(id, 0); len(got) != stored {
 			t.Errorf("%d records, want %d", len(got), stored)
 		}
 	})
@@ -338,44 +333,43 @@ func (k cutKV) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
 // before long, and has nothing to say when it is back.
 func TestE17_ALeaderThatIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cuts := make([]atomic.Bool, 3)
-		c := servicetest.StartCluster(t, 3, servicetest.Options{}, func(i int, o *servicetest.Options) { o.KV = cutKV{o.KV, &cuts[i]} })
-		brokertest.AwaitBrokers(c)
+		cuts := newCuts(3)
+		c := trio(t, nodetest.Options{}, cuts.wrap)
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "before")
+		c.Nodes.Append(id, "before")
 		old := c.Leader(id)
 		for i, n := range c.Nodes {
 			if n == old {
 				cuts[i].Store(true)
 				continue
 			}
-			c.Peers.Cut(n.ID, old.ID)
-			c.Peers.Cut(old.ID, n.ID)
+			c.Cut(n, old)
+			c.Cut(old, n)
 		}
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := old.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "to nobody")})
+		_, err := old.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "to nobody")})
 		var failure *broker.Failure
 		if !errors.As(err, &failure) || !failure.Unknown || ctx.Err() != nil {
 			t.Errorf("after %v the old leader says %v", time.Since(began), err)
 		}
 		// Its watches are not cut, so it may also have heard that it no longer leads.
-		_, err = old.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "refused")})
+		_, err = old.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "refused")})
 		if !errors.Is(err, meta.ErrUnavailable) && !errors.As(err, new(*meta.NotLeader)) {
 			t.Errorf("later it says %v", err)
 		}
-		others := c.Without(old)
+		others := c.Nodes.Without(old)
 		others.Append(id, "after")
 		for i, n := range c.Nodes {
 			cuts[i].Store(false)
 			if n != old {
-				c.Peers.Heal(n.ID, old.ID)
+				c.Heal(n, old)
 			}
 		}
 		time.Sleep(time.Minute)
-		c.Append(id, "healed")
-		if got := c.Read(id, 0); !slices.Equal(got, []string{"before", "after", "healed"}) {
+		c.Nodes.Append(id, "healed")
+		if got := c.Nodes.Read(id, 0); !slices.Equal(got, []string{"before", "after", "healed"}) {
 			t.Errorf("%q", got)
 		}
 		old.Kill()
@@ -388,12 +382,8 @@ func TestE17_ALeaderThatIsCutOff(t *testing.T) {
 // A broker that drains goes on draining when its lease ran out; a new start ends it.
 func TestADrainOutlivesTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var cut atomic.Bool
-		c := servicetest.StartCluster(t, 2, servicetest.Options{}, func(i int, o *servicetest.Options) {
-			if i == 1 {
-				o.KV = cutKV{o.KV, &cut}
-			}
-		})
+		away := newCuts(2)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 2, Tune: away.wrap})
 		drains := func(n int) bool {
 			t.Helper()
 			rows, err := c.Nodes[0].Catalog.Brokers(t.Context())
@@ -407,16 +397,16 @@ func TestADrainOutlivesTheLease(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
-		cut.Store(true)
+		away[1].Store(true)
 		time.Sleep(10 * time.Second)
 		drains(1)
-		cut.Store(false)
+		away[1].Store(false)
 		time.Sleep(10 * time.Second)
 		if !drains(2) {
 			t.Error("with another lease it drains no longer")
 		}
 		c.Nodes[1].Kill()
-		c.Nodes[1].Restart(nil)
+		c.Nodes[1].Start()
 		if drains(2) {
 			t.Error("a new start drains")
 		}
@@ -428,10 +418,9 @@ func TestADrainOutlivesTheLease(t *testing.T) {
 func TestALeaderMovesAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for copies := range 3 {
-			c := servicetest.StartCluster(t, 4, servicetest.Options{Copies: copies + 1})
-			brokertest.AwaitBrokers(c)
+			c := nodetest.Start(t, nodetest.Options{Brokers: 4, Flags: []string{fmt.Sprint("--replicas=", copies+1)}})
 			id := c.Nodes[0].Create("logs/app")
-			c.Append(id, "before")
+			c.Nodes.Append(id, "before")
 			leader := c.Leader(id)
 			row, err := leader.Catalog.Shard(t.Context(), id)
 			if err != nil {
@@ -445,15 +434,15 @@ func TestALeaderMovesAway(t *testing.T) {
 					stay = append(stay, n.ID)
 				}
 			}
-			if err := c.Do(t.Context(), func(b *broker.Broker) error {
+			if err := c.Nodes.Do(t.Context(), func(b *broker.Broker) error {
 				_, err := b.Hold(t.Context(), id, append(stay, free[0]))
 				return err
 			}); err != nil {
 				t.Fatalf("%d copies: %v", copies+1, err)
 			}
 			leader.Kill()
-			c.Append(id, "after")
-			if got := c.Read(id, 0); !slices.Equal(got, []string{"before", "after"}) {
+			c.Nodes.Append(id, "after")
+			if got := c.Nodes.Read(id, 0); !slices.Equal(got, []string{"before", "after"}) {
 				t.Errorf("%d copies: %q", copies+1, got)
 			}
 		}

@@ -3,7 +3,6 @@ package broker_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,7 +10,8 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -36,23 +36,22 @@ func TestE13_PowerCutsWhileTheLogIsCut(t *testing.T) {
 }
 
 func cutWhileCutting(t *testing.T, step int) bool {
-	mems, disks := make([]*vfstest.Mem, 3), make([]*vfstest.Fault, 3)
-	c := trio(t, servicetest.Options{}, func(i int, o *servicetest.Options) {
-		mems[i] = vfstest.NewMem(uint64(i + 1))
-		disks[i] = vfstest.NewFault(mems[i])
-		o.FS = disks[i]
+	disks := make([]*vfstest.Fault, 3)
+	c := trio(t, nodetest.Options{}, func(n *nodetest.Node, o *node.Options) {
+		disks[index(n)] = vfstest.NewFault(o.FS)
+		o.FS = disks[index(n)]
 	})
 	id := c.Nodes[0].Create("logs/app")
-	c.Append(id, "0")
+	c.Nodes.Append(id, "0")
 	old := c.Leader(id)
-	i := slices.Index(c.Nodes, old)
+	disk := old.Disk
 	cut(c, old, true)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if _, err := old.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "nobody else has this")}); err == nil {
+	if _, err := old.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "nobody else has this")}); err == nil {
 		t.Fatal("acknowledged by nobody")
 	}
-	c.Without(old).Append(id, "1")
+	c.Nodes.Without(old).Append(id, "1")
 	time.Sleep(time.Second)
 
 	var (
@@ -60,12 +59,12 @@ func cutWhileCutting(t *testing.T, step int) bool {
 		left    *vfstest.Mem
 		changes int
 	)
-	disks[i].Hook(func(o vfstest.Op) {
+	disks[index(old)].Hook(func(o vfstest.Op) {
 		mu.Lock()
 		defer mu.Unlock()
 		if o.Kind.Changes() {
 			if changes++; changes == step {
-				left = mems[i].CrashClone(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors, Seed: uint64(step)})
+				left = disk.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors, Seed: uint64(step)})
 			}
 		}
 	}, nil)
@@ -80,16 +79,16 @@ func cutWhileCutting(t *testing.T, step int) bool {
 		}
 		old.Kill()
 		for range 2 {
-			old.Restart(left)
+			old.StartOn(left)
 			time.Sleep(5 * time.Second)
 			c.Lead(old, id)
 			want(t, old.Read(id, 0), "0", "1")
-			left = old.Disk().CrashClone(vfstest.CrashOptions{})
+			left = old.Disk.CrashClone(vfstest.CrashOptions{})
 			old.Kill()
 		}
-		old.Restart(left)
-		c.Append(id, "2")
-		want(t, c.Read(id, 0), "0", "1", "2")
+		old.StartOn(left)
+		c.Nodes.Append(id, "2")
+		want(t, c.Nodes.Read(id, 0), "0", "1", "2")
 		return true
 	}
 	return false

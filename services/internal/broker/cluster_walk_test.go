@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -17,7 +18,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal"
@@ -29,16 +31,18 @@ type clusterWalk struct {
 	reduced []meta.ShardID // A move has asked for only two replicas of these.
 
 	*history
-	c         *servicetest.Cluster
+	c         *nodetest.Cluster
 	r         *rand.Rand
 	kv        *memkv.Store
 	cuts      cuts           // from the catalog
 	clocks    []atomic.Int64 // how far they are off
 	late      []func()       // deliver what is held up between two brokers
+	inboxes   inboxes
+	mode      wal.Mode
 	producers sync.WaitGroup
 	number    int
-	boots     int
-	log       []string
+
+	log []string
 }
 
 func (w *clusterWalk) note(format string, args ...any) {
@@ -60,13 +64,13 @@ func (w *clusterWalk) create(name string) {
 	for range 2 {
 		w.number++
 		number, r := w.number, rand.New(rand.NewPCG(w.r.Uint64(), 1))
-		w.producers.Go(func() { w.produce(w.c.From(number).Send, id, number, r) })
+		w.producers.Go(func() { w.produce(w.c.Nodes.From(number).Send, id, number, r) })
 	}
 }
 
 // running picks a broker that runs; nil if too few would be left.
-func (w *clusterWalk) running() *servicetest.Node {
-	var up []*servicetest.Node
+func (w *clusterWalk) running() *nodetest.Node {
+	var up []*nodetest.Node
 	for _, n := range w.c.Nodes {
 		if n.Broker != nil {
 			up = append(up, n)
@@ -79,37 +83,31 @@ func (w *clusterWalk) running() *servicetest.Node {
 }
 
 // end ends a broker in some way and says what it leaves.
-func (w *clusterWalk) end(n *servicetest.Node) {
+func (w *clusterWalk) end(n *nodetest.Node) {
 	how := w.r.IntN(4)
-	if n.Mode == wal.Periodic {
+	if w.mode == wal.Periodic {
 		how = w.r.IntN(3)
 	}
 	w.note("%s ends, %d (0: clean, 1, 2: killed, 3: power cut)", n.ID, how)
 	switch how {
 	case 0:
-		n.Broker.HandOver(n.Context())
-		if err := n.Stop(); err != nil {
+		// Other faults may keep the broker from archiving, which it then reports.
+		if err := n.Stop(); err != nil && !errors.Is(err, meta.ErrUnavailable) {
 			w.t.Errorf("stop: %v", err)
 		}
 	case 3:
-		disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors})
-		n.Kill()
-		n.FS = disk
-		w.boots++
-		n.BootID = fmt.Sprint("boot-", w.boots)
+		n.PowerCut(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors})
 	default:
-		disk := n.Disk().KillClone()
 		n.Kill()
-		n.FS = disk
 	}
 }
 
-func (w *clusterWalk) start(n *servicetest.Node) {
+func (w *clusterWalk) start(n *nodetest.Node) {
 	w.note("%s starts", n.ID)
 	w.cuts[slices.Index(w.c.Nodes, n)].Store(false) // no start without the catalog,
 	n.Faults.Clear()                                // nor, here, without the bucket
 	for try := 0; ; try++ {
-		err := n.Open()
+		err := n.TryStart()
 		if err == nil {
 			return
 		}
@@ -121,7 +119,7 @@ func (w *clusterWalk) start(n *servicetest.Node) {
 }
 
 // mishap is one of those that come and go while brokers run.
-func (w *clusterWalk) mishap(n, other *servicetest.Node) {
+func (w *clusterWalk) mishap(n, other *nodetest.Node) {
 	switch w.r.IntN(9) {
 	case 0:
 		w.note("the catalog's answers are lost")
@@ -141,8 +139,10 @@ func (w *clusterWalk) mishap(n, other *servicetest.Node) {
 	case 5:
 		n.Faults.Inject(fault.Fault{Delay: time.Duration(w.r.IntN(8000)) * time.Millisecond, After: bucket.ErrUnknown, Times: 1 + w.r.IntN(4)})
 	case 6:
-		w.note("what %s sends %s is held up", n.ID, other.ID)
-		w.late = append(w.late, w.c.Peers.Hold(n.ID, other.ID))
+		if n.Running() {
+			w.note("what %s sends %s is held up", n.ID, other.ID)
+			w.late = append(w.late, w.inboxes.of(other).hold(n))
+		}
 	case 7:
 		for _, deliver := range w.late {
 			deliver()
@@ -175,10 +175,10 @@ func (w *clusterWalk) step() {
 		}
 	case what < 9:
 		w.note("nothing from %s to %s", n.ID, other.ID)
-		w.c.Peers.Cut(n.ID, other.ID)
+		w.c.Cut(n, other)
 	case what < 12:
 		w.note("%s and %s heal", n.ID, other.ID)
-		w.c.Peers.Heal(n.ID, other.ID)
+		w.c.Heal(n, other)
 	case what == 12:
 		w.note("%s is cut off", n.ID)
 		cut(w.c, n, true)
@@ -196,7 +196,7 @@ func (w *clusterWalk) step() {
 		w.powerCut()
 	case what == 18:
 		if n.Broker != nil {
-			if err := n.Broker.Checkpoint(n.Context()); err != nil {
+			if err := n.Broker.Checkpoint(n.Cluster().Context()); err != nil {
 				w.t.Errorf("checkpoint: %v", err)
 			}
 		}
@@ -224,7 +224,7 @@ func (w *clusterWalk) move() {
 	w.producers.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
-		_ = w.c.Do(ctx, func(b *broker.Broker) error {
+		_ = w.c.Nodes.Do(ctx, func(b *broker.Broker) error {
 			if _, err := b.Lead(ctx, id); err != nil {
 				return err
 			}
@@ -254,21 +254,14 @@ func (w *clusterWalk) recreate() {
 
 // powerCut ends all machines at one moment.
 func (w *clusterWalk) powerCut() {
-	if w.c.Nodes[0].Mode == wal.Periodic {
+	if w.mode == wal.Periodic {
 		return // that is an operator's case
 	}
 	w.note("power cut")
-	synctest.Wait() // Otherwise an append could be acknowledged after the disks are copied.
-	w.boots++
-	disks := map[*servicetest.Node]*vfstest.Mem{}
-	for _, n := range w.c.Nodes {
-		if n.Broker != nil {
-			disks[n] = n.Disk().CrashClone(vfstest.CrashOptions{})
-		}
-	}
-	for n, disk := range disks {
-		n.Kill()
-		n.FS, n.BootID = disk, fmt.Sprint("boot-", w.boots)
+	running := w.c.Running()
+	w.c.Kill()
+	for _, n := range running {
+		n.PowerCut(vfstest.CrashOptions{})
 	}
 }
 
@@ -301,7 +294,7 @@ func (w *clusterWalk) settle() {
 	time.Sleep(20 * time.Second)
 	before := w.count.Load()
 	w.check()
-	for end := time.Now().Add(servicetest.Patience); w.count.Load() < before+20; time.Sleep(time.Second) {
+	for end := time.Now().Add(nodetest.Patience); w.count.Load() < before+20; time.Sleep(time.Second) {
 		if time.Now().After(end) {
 			w.t.Fatalf("producers are stuck: %d records acknowledged in two minutes", w.count.Load()-before)
 		}
@@ -312,16 +305,12 @@ func (w *clusterWalk) settle() {
 // cut left, and waits until all shards have as many copies as before.
 func (w *clusterWalk) lose() {
 	n := w.c.Nodes[w.r.IntN(len(w.c.Nodes))]
-	disk := vfstest.NewMem(w.r.Uint64())
-	if n.Mode == wal.Periodic && w.r.IntN(2) == 0 {
-		disk = n.Disk().CrashClone(vfstest.CrashOptions{})
-	}
 	w.note("%s loses its disk", n.ID)
-	w.boots++
-	n.Kill()
-	n.BootID = fmt.Sprint("boot-", w.boots)
+	n.PowerCut(vfstest.CrashOptions{})
+	if w.mode == wal.Commit || w.r.IntN(2) == 0 {
+		n.SetDisk(vfstest.NewMem(w.r.Uint64()))
+	}
 	time.Sleep(time.Duration(w.r.IntN(8000)) * time.Millisecond)
-	n.FS = disk
 	w.start(n)
 	w.whole()
 }
@@ -404,24 +393,44 @@ func TestC1_ClusterWalk(t *testing.T) {
 	}
 }
 
-func walkCluster(t *testing.T, seed uint64, steps int) {
-	w := &clusterWalk{r: rand.New(rand.NewPCG(seed, 3)), kv: memkv.New(memkv.Options{}), cuts: newCuts(4), clocks: make([]atomic.Int64, 4)}
-	mode, j := wal.Commit, &journal{}
-	if seed%3 == 0 {
-		mode = wal.Periodic
+// newClusterWalk returns a walk without brokers. Stream selects one of the seed's random sequences.
+func newClusterWalk(seed, stream uint64) *clusterWalk {
+	w := &clusterWalk{
+		r:      rand.New(rand.NewPCG(seed, stream)),
+		kv:     memkv.New(memkv.Options{}),
+		cuts:   newCuts(4),
+		clocks: make([]atomic.Int64, 4),
+		mode:   wal.Commit,
 	}
+	if seed%3 == 0 {
+		w.mode = wal.Periodic
+	}
+	return w
+}
+
+// startCluster starts the brokers, and returns their log.
+func (w *clusterWalk) startCluster(t *testing.T, seed uint64, flags ...string) *journal {
+	j := &journal{}
+	o := nodetest.Options{
+		Brokers: 3 + int(seed%2),
+		KV:      w.kv,
+		Logger:  j.Logger(),
+		Flags:   slices.Concat(flags, walkFlags(seed, w.mode)),
+		Tune:    nodetest.SmallLog(16<<20, 256<<10),
+	}
+	clocks := func(n *nodetest.Node, o *node.Options) { nodetest.ShiftedClocks(&w.clocks[index(n)])(n, o) }
+	w.c = nodetest.Start(t, o.With(w.cuts.wrap, w.inboxes.wrap, clocks))
+	return j
+}
+
+func walkCluster(t *testing.T, seed uint64, steps int) {
+	w := newClusterWalk(seed, 3)
 	age, nap := 30*time.Second, time.Duration(0)
 	if seed%4 > 1 {
 		age, nap = time.Duration(1+w.r.IntN(9))*time.Second, time.Duration(3+w.r.IntN(48))*time.Second
 	}
-	w.c = servicetest.StartCluster(t, 3+int(seed%2), servicetest.Options{World: servicetest.World{KV: w.kv}, Mode: mode, FileSize: 256 << 10, Budget: 16 << 20, Purge: time.Minute, Sleep: nap,
-		Defaults: catalog.StreamConfig{SegmentAge: age}, SharedBelow: walkSharedBelow(seed),
-	}, w.cuts.wrap, func(i int, o *servicetest.Options) {
-		o.Logger = j.Logger().With("node", string(rune('a'+i)))
-		o.Now = func() time.Time { return time.Now().Add(time.Duration(w.clocks[i].Load())) }
-	})
-	w.history = &history{t: t, rest: 400 * time.Millisecond, acked: map[meta.ShardID]map[meta.Offset]string{}, read: func(id meta.ShardID) []string { return w.c.Read(id, 0) }}
-	time.Sleep(2 * time.Second)
+	j := w.startCluster(t, seed, fmt.Sprint("--hibernate-after=", nap), fmt.Sprint("--segment-age=", age))
+	w.history = &history{t: t, rest: 400 * time.Millisecond, acked: map[meta.ShardID]map[meta.Offset]string{}, read: func(id meta.ShardID) []string { return w.c.Nodes.Read(id, 0) }}
 	defer func() {
 		if t.Failed() {
 			t.Logf("what happened:\n%s\nand what the brokers say:\n%s", strings.Join(w.log, "\n"), j.End(200))

@@ -15,23 +15,25 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // pooled appends batches of one size that lie in a pool's memory, and spoils what comes back.
 type pooled struct {
-	c    *servicetest.Cluster
-	id   meta.ShardID
-	pool batch.Pool
-	sent [][]byte // copies
-	back int      // buffers that came back
+	c       *nodetest.Cluster
+	members nodetest.Nodes
+	id      meta.ShardID
+	pool    batch.Pool
+	sent    [][]byte // copies
+	back    int      // buffers that came back
 }
 
-func newPooled(c *servicetest.Cluster) *pooled {
-	p := &pooled{c: c, id: c.Nodes[0].Create("logs/app")}
-	c.Read(p.id, 0)
+func newPooled(c *nodetest.Cluster) *pooled {
+	p := &pooled{c: c, members: c.Nodes, id: c.Nodes[0].Create("logs/app")}
+	c.Nodes.Read(p.id, 0)
 	brokertest.AwaitReplicas(c, 10*time.Second, p.id)
 	return p
 }
@@ -40,13 +42,13 @@ func newPooled(c *servicetest.Cluster) *pooled {
 func (p *pooled) add() {
 	n := p.c.Leader(p.id)
 	for range 20 {
-		b := servicetest.Batch(batch.NoProducer(), fmt.Sprintf("%1000d", len(p.sent)))
+		b := nodetest.Batch(batch.NoProducer(), fmt.Sprintf("%1000d", len(p.sent)))
 		p.sent = append(p.sent, b)
 		a := broker.Append{
 			Batch:  append(p.pool.Get(len(b))[:0], b...),
 			Memory: broker.BatchMemory{Pool: &p.pool},
 		}
-		if err := n.Broker.Append(n.Context(), p.id, a, func(broker.Result, error) {}); err != nil {
+		if err := n.Broker.Append(n.Cluster().Context(), p.id, a, func(broker.Result, error) {}); err != nil {
 			p.c.T.Fatal(err)
 		}
 		time.Sleep(20 * time.Millisecond) // each leaves in a message of its own
@@ -56,7 +58,7 @@ func (p *pooled) add() {
 
 // spoil has all brokers let go of what they can, and overwrites the values in it.
 func (p *pooled) spoil() {
-	for _, n := range p.c.Nodes {
+	for _, n := range p.members {
 		n.Broker.Rest()
 	}
 	seen := map[*byte]bool{}
@@ -76,7 +78,7 @@ func (p *pooled) spoil() {
 func (p *pooled) check() {
 	p.c.T.Helper()
 	time.Sleep(time.Second)
-	for _, n := range p.c.Nodes {
+	for _, n := range p.members {
 		list, err := n.Broker.Log().Read(n.Broker.Number(p.id), 1, 1<<20)
 		list = slices.DeleteFunc(list, func(e entry.Entry) bool { return e.Kind != entry.Batch })
 		if !slices.EqualFunc(list, p.sent, func(e entry.Entry, b []byte) bool {
@@ -89,11 +91,12 @@ func (p *pooled) check() {
 
 func TestPooledBatchesLastUntilASlowFollowerHasThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		// A small buffer leaves the batches in the queue of the sender.
+		c := trio(t, nodetest.Options{SocketBuffer: 1 << 10})
 		p := newPooled(c)
 		for _, replaced := range []bool{false, true} {
 			leader, slow, other := roles(t, c, p.id)
-			release := c.Peers.Hold(leader.ID, slow.ID)
+			release := c.Cut(leader, slow)
 			if p.add(); replaced {
 				c.Lead(other, p.id)
 				p.add()
@@ -113,9 +116,9 @@ func TestPooledBatchesLastUntilASlowFollowerHasThem(t *testing.T) {
 func TestPooledBatchesLastUntilASlowDiskHasThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disks []*vfstest.Fault
-		p := newPooled(trio(t, servicetest.Options{}, func(i int, o *servicetest.Options) {
+		p := newPooled(trio(t, nodetest.Options{}, func(n *nodetest.Node, o *node.Options) {
 			disks = append(disks, vfstest.NewFault(o.FS))
-			o.FS = disks[i]
+			o.FS = disks[index(n)]
 		}))
 		for _, disk := range disks {
 			release := disk.HoldSync(nil)
@@ -128,14 +131,14 @@ func TestPooledBatchesLastUntilASlowDiskHasThem(t *testing.T) {
 
 func TestPooledBatchesLastWhileOneCopyBecomesThreeAndOneAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Copies: 1}, func(_ int, o *servicetest.Options) { o.Mover = nil })
+		c := trio(t, nodetest.Options{Flags: []string{"--replicas=1"}}, withoutMover)
 		p := newPooled(c)
 		leader, one, two := roles(t, c, p.id)
 		members := []meta.BrokerID{leader.ID}
-		for _, joins := range []*servicetest.Node{one, two} {
+		for _, joins := range []*nodetest.Node{one, two} {
 			p.add()
 			members = append(members, joins.ID)
-			release, joined := c.Peers.Hold(leader.ID, joins.ID), make(chan error, 1)
+			release, joined := c.Cut(leader, joins), make(chan error, 1)
 			go func() {
 				_, err := leader.Broker.Hold(t.Context(), p.id, members)
 				joined <- err
@@ -154,7 +157,7 @@ func TestPooledBatchesLastWhileOneCopyBecomesThreeAndOneAgain(t *testing.T) {
 			}
 		}
 		time.Sleep(5 * time.Second) // its core sleeps, and wakes as one that was always alone
-		p.c = c.Without(one, two)
+		p.members = c.Nodes.Without(one, two)
 		p.add()
 		p.check()
 	})
@@ -162,11 +165,11 @@ func TestPooledBatchesLastWhileOneCopyBecomesThreeAndOneAgain(t *testing.T) {
 
 func TestAnIdleReplicatedShardKeepsNoBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := trio(t, nodetest.Options{})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "first")
-		b := servicetest.Batch(batch.NoProducer(), strings.Repeat("x", 1000))
-		kept := weak.Make(&b[0]) // by any copy: they share the memory of messages
+		c.Nodes.Append(id, "first")
+		b := nodetest.Batch(batch.NoProducer(), strings.Repeat("x", 1000))
+		kept := weak.Make(&b[0])
 		if _, err := c.Leader(id).Send(t.Context(), id, broker.Append{Batch: b}); err != nil {
 			t.Fatal(err)
 		}

@@ -11,8 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // slowShardRead delays the answer to one read of a shard's row, so that the answer can be stale.
@@ -33,8 +32,9 @@ func TestRowReadBeforeADeleteDoesNotBringTheShardBack(t *testing.T) {
 	for name, learn := range map[string]bool{"client request": false, "leader message": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				kv := &slowShardRead{KV: memkv.New(memkv.Options{})}
-				n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}})
+				kv := &slowShardRead{}
+				c := nodetest.Start(t, nodetest.Options{Tune: intercept(kv, &kv.KV)})
+				n := c.Nodes[0]
 				id := n.Create("logs/short-lived")
 				opened := make(chan error, 1)
 				if learn {
@@ -43,7 +43,7 @@ func TestRowReadBeforeADeleteDoesNotBringTheShardBack(t *testing.T) {
 					n.Broker.Learn(id)
 				} else {
 					kv.armed.Store(true)
-					go func() { opened <- n.Broker.OpenShard(n.Context(), id) }()
+					go func() { opened <- n.Broker.OpenShard(c.Context(), id) }()
 				}
 				synctest.Wait()
 				if kv.armed.Load() {
@@ -51,7 +51,7 @@ func TestRowReadBeforeADeleteDoesNotBringTheShardBack(t *testing.T) {
 				}
 
 				// The broker hears of this delete only through its watch.
-				if _, err := n.Catalog.Delete(n.Context(), id.Stream, id.Incarnation); err != nil {
+				if _, err := n.Catalog.Delete(c.Context(), id.Stream, id.Incarnation); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(3 * time.Second)

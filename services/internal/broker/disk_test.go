@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/etcdkv"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/dir"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -17,32 +17,14 @@ import (
 // Rows: N1, C2, C3
 func TestOnRealDisks(t *testing.T) {
 	home := t.TempDir()
-	n := servicetest.New(t, servicetest.Options{World: servicetest.World{FS: vfs.OS(), Dir: filepath.Join(home, "data"), Run: filepath.Join(home, "run")}})
-	open := func() (closed func()) {
-		t.Helper()
-		kv, err := etcdkv.Open(n.Context(), etcdkv.Options{Dir: filepath.Join(home, "catalog"), SegmentBytes: 1 << 20})
-		if err != nil {
-			t.Fatal(err)
-		}
-		objects, err := dir.OpenPath(n.Context(), filepath.Join(home, "objects"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.KV, n.Bucket = kv, objects
-		n.Rewire()
-		if err := n.Open(); err != nil {
-			t.Fatal(err)
-		}
-		return func() {
-			if err := kv.Close(); err != nil {
-				t.Error(err)
-			}
-			if err := objects.Close(); err != nil {
-				t.Error(err)
-			}
-		}
+	objects, err := dir.OpenPath(t.Context(), filepath.Join(home, "objects"))
+	if err != nil {
+		t.Fatal(err)
 	}
-	closed := open()
+	t.Cleanup(func() { _ = objects.Close() })
+	embeddedCatalog := func(_ *nodetest.Node, o *node.Options) { o.KV = nil }
+	o := nodetest.Options{Bucket: objects, Flags: []string{"--wal-budget=64MiB", "--wal-file-size=1MiB"}}
+	n := nodetest.StartNode(t, o.With(nodetest.OnDisk(vfs.OS()), embeddedCatalog))
 	old := n.Create("logs/app")
 	n.Archive(old, "old")
 	n.Delete(old)
@@ -68,8 +50,7 @@ func TestOnRealDisks(t *testing.T) {
 		} else {
 			n.Kill()
 		}
-		closed()
-		closed = open()
+		n.Start()
 		want(t, n.Read(id, 0), all...)
 		if r := mustSend(t, n, id, first); !r.Duplicate || r.First != 0 {
 			t.Fatalf("retry: %+v", r)
@@ -79,9 +60,8 @@ func TestOnRealDisks(t *testing.T) {
 		}
 		all = append(all, "more")
 	}
-	n.Eventually("the purge of the old one", func() bool {
-		return len(n.Keys("streams/"+old.Stream.Escaped()+"/"+meta.Hex(old.Incarnation))) == 0
+	n.Cluster().Eventually("the purge of the old one", func() bool {
+		return len(n.Cluster().Keys("streams/"+old.Stream.Escaped()+"/"+meta.Hex(old.Incarnation))) == 0
 	})
-	n.Kill()
-	closed()
+
 }

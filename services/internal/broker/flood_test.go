@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -18,7 +18,8 @@ import (
 // Rows: W4
 func TestW4_FencesOnAFullLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 6 * 256 << 10})
+		c := nodetest.Start(t, nodetest.Options{Tune: nodetest.SmallLog(6*256<<10, 256<<10)})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		began := time.Now()
 		n.Faults.Outage(bucket.ErrUnavailable)
@@ -41,10 +42,10 @@ func TestW4_FencesOnAFullLog(t *testing.T) {
 		// The delay before the next upload grows with the outage, whose length varies between runs.
 		time.Sleep(max(10*time.Second, time.Since(began)*3/2)) // less than a checkpoint takes to come by itself
 		synctest.Wait()
-		if m := n.Keys("manifests/"); len(m) == 0 {
+		if m := c.Keys("manifests/"); len(m) == 0 {
 			t.Fatal("nothing is archived: the fences took the room of the mark")
 		}
-		if _, err := n.Broker.Fence(n.Context(), id, "", false); err != nil {
+		if _, err := n.Broker.Fence(c.Context(), id, "", false); err != nil {
 			t.Fatal(err)
 		}
 		eventuallyAppends(n, id, "after")

@@ -14,8 +14,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
@@ -24,26 +24,26 @@ import (
 // Rows: T14, W11, C3. What sleeps costs nothing, and wakes up where it was.
 func TestT14_UnusedShardsSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Sleep: hibernateAfter()})
+		n := nodetest.StartNode(t, nodetest.Options{Flags: []string{hibernateAfter}})
 		id := n.Create("logs/app")
 		want := []string{}
 		p := batch.Producer{ID: 77}
 		for i := range 4 {
 			value := fmt.Sprint("record ", i)
-			if _, err := n.Send(t.Context(), id, broker.Append{Batch: servicetest.Batch(p, value)}); err != nil {
+			if _, err := n.Send(t.Context(), id, broker.Append{Batch: nodetest.Batch(p, value)}); err != nil {
 				t.Fatal(err)
 			}
 			want = append(want, value)
 			if i == 2 { // one more start between two naps
 				n.Kill()
-				n.Restart(nil)
+				n.Start()
 			}
 			brokertest.AwaitHibernation(n, 3*time.Hour+30*time.Minute, id)
 			if d, err := n.Broker.Describe(t.Context(), id); err != nil || d.Held {
 				t.Errorf("it is still held: %+v, %v", d, err)
 			}
 			// The retry of an append from before the nap gets its first answer.
-			r, err := n.Send(t.Context(), id, broker.Append{Batch: servicetest.Batch(p, value)})
+			r, err := n.Send(t.Context(), id, broker.Append{Batch: nodetest.Batch(p, value)})
 			if err != nil || !r.Duplicate || r.Next != meta.Offset(len(want)) {
 				t.Errorf("again: %+v, %v", r, err)
 			}
@@ -59,18 +59,17 @@ func TestT14_UnusedShardsSleep(t *testing.T) {
 // back with an older disk, have no say when the shard wakes up.
 func TestT14_ASleeperMissedTheNap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: hibernateAfter()})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3, Flags: []string{hibernateAfter}})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "one")
-		away := c.Nodes[slices.IndexFunc(c.Nodes, func(n *servicetest.Node) bool { return n != c.Leader(id) })]
+		c.Nodes.Append(id, "one")
+		away := c.Nodes[slices.IndexFunc(c.Nodes, func(n *nodetest.Node) bool { return n != c.Leader(id) })]
 		away.Kill()
-		c.Append(id, "two")
-		brokertest.AwaitHibernation(c.Without(away).Nodes[0], 3*time.Hour+30*time.Minute, id)
-		away.Restart(nil)
-		c.Append(id, "three")
+		c.Nodes.Append(id, "two")
+		brokertest.AwaitHibernation(c.Nodes.Without(away)[0], 3*time.Hour+30*time.Minute, id)
+		away.Start()
+		c.Nodes.Append(id, "three")
 		brokertest.AwaitReplicas(c, time.Minute, id)
-		if got := c.Read(id, 0); !slices.Equal(got, []string{"one", "two", "three"}) {
+		if got := c.Nodes.Read(id, 0); !slices.Equal(got, []string{"one", "two", "three"}) {
 			t.Errorf("%q", got)
 		}
 		for _, n := range c.Nodes {
@@ -80,7 +79,7 @@ func TestT14_ASleeperMissedTheNap(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		if got := c.Read(id, 0); !slices.Equal(got, []string{"one", "two", "three"}) {
+		if got := c.Nodes.Read(id, 0); !slices.Equal(got, []string{"one", "two", "three"}) {
 			t.Errorf("with the one that slept: %q", got)
 		}
 	})
@@ -92,15 +91,15 @@ func TestT14_ASleeperMissedTheNap(t *testing.T) {
 // Rows: T14, D4
 func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Sleep: hibernateAfter(), Purge: time.Minute})
+		c := trio(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, hibernateAfter}})
 		id := c.Nodes[0].Create("logs/app")
-		c.Archive(id, "0")
+		c.Nodes.Archive(id, "0")
 		brokertest.AwaitHibernation(c.Nodes[0], 3*time.Hour+30*time.Minute, id)
 		base := state(t, c.Nodes[0], id).Base
 		want := []string{"0"}
 		for i := range 5 {
 			want = append(want, fmt.Sprint(i+1))
-			c.Archive(id, want[i+1])
+			c.Nodes.Archive(id, want[i+1])
 			time.Sleep(2 * time.Minute)
 		}
 		if _, err := c.Nodes[0].Store.LoadManifest(t.Context(), id, tiering.ManifestID{Lineage: base.Lineage, Mark: base.Mark}); !errors.Is(err, bucket.ErrNotExist) {
@@ -108,15 +107,15 @@ func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 		}
 		lost := follower(t, c, id)
 		lost.Kill()
-		lost.Restart(vfstest.NewMem(5))
-		lost.Eventually("it has a copy", func() bool {
-			d, err := lost.Broker.Describe(lost.Context(), id)
+		lost.StartOn(vfstest.NewMem(5))
+		c.Eventually("it has a copy", func() bool {
+			d, err := lost.Broker.Describe(c.Context(), id)
 			return err == nil && int(d.Copy.Committed) == len(want)
 		})
 		brokertest.AwaitReplicas(c, 5*time.Minute, id)
 		leader := c.Leader(id)
 		leader.Kill()
-		if got := c.Without(leader).Read(id, 0); !slices.Equal(got, want) {
+		if got := c.Nodes.Without(leader).Read(id, 0); !slices.Equal(got, want) {
 			t.Errorf("%q", got)
 		}
 	})
@@ -129,7 +128,7 @@ func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 // Rows: T14, T4
 func TestT14_ACompleteCopyMissedTheNap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		n := nodetest.StartNode(t, nodetest.Options{})
 		id := n.Create("logs/app")
 		n.Archive(id, "one")
 		time.Sleep(10 * time.Second)
@@ -153,7 +152,7 @@ func TestT14_AppendsBetweenEveryTwoSteps(t *testing.T) {
 	for seed := range 3 * *clusterWalks {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 14))
-			n := servicetest.Start(t, servicetest.Options{Sleep: 3 * time.Second})
+			n := nodetest.StartNode(t, nodetest.Options{Flags: []string{"--hibernate-after=3s"}})
 			id := n.Create("logs/app")
 			var want []string
 			p, naps := batch.Producer{ID: 9}, 0
@@ -161,7 +160,7 @@ func TestT14_AppendsBetweenEveryTwoSteps(t *testing.T) {
 				value := fmt.Sprint(i)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				for {
-					_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(p, value)})
+					_, err := n.Send(ctx, id, broker.Append{Batch: nodetest.Batch(p, value)})
 					if err == nil {
 						break
 					}
@@ -187,7 +186,7 @@ func TestT14_AppendsBetweenEveryTwoSteps(t *testing.T) {
 				}
 				if rnd.IntN(10) == 0 {
 					n.Kill()
-					n.Restart(nil)
+					n.Start()
 				}
 			}
 			if got := n.Read(id, 0); !slices.Equal(got, want) {

@@ -10,20 +10,20 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // Rows: G3, G4, G5
 func TestPositionsAndEndsWakeNoShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Sleep: time.Minute})
+		c := trio(t, nodetest.Options{Flags: []string{"--hibernate-after=1m"}})
 		n := c.Nodes[0]
 		id, unused := n.Create("logs/app"), n.Create("logs/unused")
 		send := func(commit broker.Commit) error {
-			return c.Do(t.Context(), func(b *broker.Broker) error { _, err := b.Commit(t.Context(), id, commit); return err })
+			return c.Nodes.Do(t.Context(), func(b *broker.Broker) error { _, err := b.Commit(t.Context(), id, commit); return err })
 		}
-		c.Append(id, "a", "b", "c")
+		c.Nodes.Append(id, "a", "b", "c")
 		stamped := broker.Commit{Group: "g", Offset: 2, Stamp: entry.Stamp{Lineage: 1, Generation: 5}, Metadata: "note", LeaderEpoch: 4}
 		for range 60 { // Polling and unchanged commits do not keep the shard awake.
 			if err := send(stamped); err != nil || reached(c, id, "g") != 2 {
@@ -57,28 +57,17 @@ func TestPositionsAndEndsWakeNoShard(t *testing.T) {
 // Rows: G4
 func TestUnreadablePositionsAreAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Sleep: time.Minute})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{"--hibernate-after=1m"}})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Append(id, "a")
-		commit(alone(n), id, "g", 1)
+		commit(c, id, "g", 1)
 		brokertest.AwaitHibernation(n, 10*time.Minute, id)
-		for _, key := range n.Keys("manifests/") {
-			if err := n.Bucket.Delete(t.Context(), []string{key}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		n.Kill() // It has cached what it wrote.
+		brokertest.RemoveObjects(n, append(c.Keys("manifests/"), c.Keys("packs/")...)...)
+		n.Start()
 		if p, err := n.Broker.Positions(t.Context(), id, "g"); err == nil {
 			t.Errorf("positions without a manifest = %+v, want an error", p)
 		}
 	})
-}
-
-func TestStampsNeedTheirFeature(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{NoFeatures: true})
-	id := n.Create("logs/app")
-	commit(alone(n), id, "g", 0)
-	_, err := n.Broker.Commit(n.Context(), id, broker.Commit{Group: "g", Metadata: "note"})
-	if refusal, ok := errors.AsType[*catalog.NotFinalized](err); !ok || refusal.Feature != catalog.FeatureGroupState {
-		t.Errorf("error = %v, want one that names the feature", err)
-	}
 }

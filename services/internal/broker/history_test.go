@@ -16,10 +16,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -57,7 +55,7 @@ func (h *history) produce(send sender, id meta.ShardID, number int, r *rand.Rand
 		for try := 0; ; try++ {
 			again := a
 			again.Batch = slices.Clone(a.Batch)
-			ctx, cancel := context.WithTimeout(context.Background(), servicetest.Patience)
+			ctx, cancel := context.WithTimeout(context.Background(), nodetest.Patience)
 			res, err := send(ctx, id, again)
 			cancel()
 			if err == nil {
@@ -118,12 +116,12 @@ func (h *history) check() {
 func TestC1_HistoryUnderKills(t *testing.T) {
 	type ending struct {
 		name string
-		left func(*servicetest.Node) vfs.FS
+		end  func(*nodetest.Node)
 	}
-	crash := func(o vfstest.CrashOptions) func(*servicetest.Node) vfs.FS {
-		return func(n *servicetest.Node) vfs.FS { n.Kill(); return n.Disk().CrashClone(o) }
+	crash := func(o vfstest.CrashOptions) func(*nodetest.Node) {
+		return func(n *nodetest.Node) { n.PowerCut(o) }
 	}
-	kill := ending{"killed", func(n *servicetest.Node) vfs.FS { n.Kill(); return n.Disk().KillClone() }}
+	kill := ending{"killed", stops["killed"]}
 	clean := ending{"stopped", stops["clean stop"]}
 	for _, c := range []struct {
 		mode wal.Mode
@@ -136,14 +134,14 @@ func TestC1_HistoryUnderKills(t *testing.T) {
 		}},
 		{wal.Periodic, []ending{kill, clean}},
 	} {
-		for seed := range brokertest.Size[uint64](3, 1) {
+		for seed := range nodetest.Sized[uint64](3, 1) {
 			t.Run(fmt.Sprintf("%s, seed %d", c.mode, seed), func(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, 1))
-				n := servicetest.Start(t, servicetest.Options{Mode: c.mode, FileSize: 64 << 10, Budget: 4 << 20})
+				n := nodetest.StartNode(t, nodetest.Options{Flags: []string{fsync(c.mode)}, Tune: nodetest.SmallLog(4<<20, 64<<10)})
 				h := &history{t: t, acked: map[meta.ShardID]map[meta.Offset]string{}, read: func(id meta.ShardID) []string { return n.Read(id, 0) }}
 				send := func(ctx context.Context, id meta.ShardID, a broker.Append) (broker.Result, error) {
 					if b := n.Live(); b != nil {
-						return servicetest.SendTo(ctx, b, id, a)
+						return nodetest.SendTo(ctx, b, id, a)
 					}
 					return broker.Result{}, meta.Errorf(meta.ErrUnavailable, "no broker runs")
 				}
@@ -159,14 +157,15 @@ func TestC1_HistoryUnderKills(t *testing.T) {
 				}
 				for range 6 {
 					goal := h.count.Load() + int64(40+r.IntN(120))
-					n.Eventually("more acknowledgements", func() bool { return h.count.Load() >= goal })
+					n.Cluster().Eventually("more acknowledgements", func() bool { return h.count.Load() >= goal })
 					if r.IntN(2) == 0 {
-						if err := n.Broker.Checkpoint(n.Context()); err != nil {
+						if err := n.Broker.Checkpoint(n.Cluster().Context()); err != nil {
 							t.Fatal(err)
 						}
 					}
 					e := c.ends[r.IntN(len(c.ends))]
-					n.Restart(e.left(n))
+					e.end(n)
+					n.Start()
 					h.check()
 				}
 				h.over.Store(true)

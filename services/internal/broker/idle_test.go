@@ -15,12 +15,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/test/brokertest"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -48,7 +46,7 @@ func heap() int64 {
 }
 
 // populate makes streams and appends ten records to each.
-func populate(t testing.TB, n *servicetest.Node, streams int) []meta.ShardID {
+func populate(t testing.TB, n *nodetest.Node, streams int) []meta.ShardID {
 	ids := make([]meta.ShardID, streams)
 	if _, err := n.Catalog.CreateNamespace(t.Context(), "idle", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
@@ -66,7 +64,7 @@ func populate(t testing.TB, n *servicetest.Node, streams int) []meta.ShardID {
 }
 
 // appendEach appends ten records of 100 bytes to each shard, to many at once.
-func appendEach(t testing.TB, n *servicetest.Node, ids []meta.ShardID, p batch.Producer) {
+func appendEach(t testing.TB, n *nodetest.Node, ids []meta.ShardID, p batch.Producer) {
 	const parallel = 64
 	ten := slices.Repeat([]string{strings.Repeat("x", 100)}, 10)
 	var wg sync.WaitGroup
@@ -74,7 +72,7 @@ func appendEach(t testing.TB, n *servicetest.Node, ids []meta.ShardID, p batch.P
 	for range parallel {
 		wg.Go(func() {
 			for id := range next {
-				if _, err := n.Send(context.Background(), id, broker.Append{Batch: servicetest.Batch(p, ten...), Level: replica.Quorum}); err != nil {
+				if _, err := n.Send(context.Background(), id, broker.Append{Batch: nodetest.Batch(p, ten...), Level: replica.Quorum}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -89,27 +87,28 @@ func appendEach(t testing.TB, n *servicetest.Node, ids []meta.ShardID, p batch.P
 
 // idleBytes measures what a stream costs that is held, and one that is open.
 func idleBytes(t testing.TB, streams int) (held, open int64) {
-	n := servicetest.Start(t, servicetest.Options{Budget: 1 << 30, FileSize: 8 << 20}) // so that nothing presses for a checkpoint
+	c := nodetest.Start(t, nodetest.Options{Tune: nodetest.SmallLog(1<<30, 8<<20)})
+	n := c.Nodes[0] // so that nothing presses for a checkpoint
 	ids := populate(t, n, streams)
 	goroutines := runtime.NumGoroutine()
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	n.Restart(nil)
+	n.Start()
 	with := heap()
 	n.Kill() // writes nothing, so that the disk in memory stays as it is
 	held = (with - heap()) / int64(streams)
 
-	n.Restart(nil)
+	n.Start()
 	appendEach(t, n, ids, batch.Producer{ID: 7, Epoch: 0, Sequence: 10})
 	n.Broker.Rest()
-	n.Eventually("the log's spare files", func() bool { // their pages are no stream's
-		bytes, _ := n.Disk().Unsynced()
+	c.Eventually("the log's spare files", func() bool { // their pages are no stream's
+		bytes, _ := n.Disk.Unsynced()
 		return bytes == 0
 	})
 	with = heap()
 	if streams > 1 { // One stream may be written before the node has started all of its goroutines.
-		n.Eventually("idle streams have no goroutines", func() bool { return runtime.NumGoroutine() <= goroutines+8 })
+		c.Eventually("idle streams have no goroutines", func() bool { return runtime.NumGoroutine() <= goroutines+8 })
 	}
 	n.Kill()
 	return held, (with - heap()) / int64(streams)
@@ -154,11 +153,11 @@ func (c *countedKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.
 func TestIdleBrokerDoesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewFault(vfstest.NewMem(1))
-		kv := &countedKV{KV: memkv.New(memkv.Options{})}
-		n := servicetest.Start(t, servicetest.Options{
-			World: servicetest.World{FS: disk, KV: kv}, Budget: 4 << 20, FileSize: 256 << 10,
-			Defaults: catalog.StreamConfig{SegmentAge: time.Minute},
-		})
+		kv := &countedKV{}
+		n := nodetest.StartNode(t, nodetest.Options{Tune: intercept(kv, &kv.KV), Flags: []string{"--segment-age=1m"}}.With(
+			nodetest.SmallLog(4<<20, 256<<10),
+			nodetest.OnDisk(disk),
+		))
 		synctest.Wait() // The audit of the first start must not meet the streams that are being created.
 		// during counts what happens to disk and catalog.
 		during := func(what func()) (changes, commits, ranges int64) {
@@ -175,30 +174,31 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 			synctest.Wait()
 			return n.Load(), kv.commits.Load() - commits, kv.ranges.Load() - ranges
 		}
+		_, _, withoutStreams := during(func() {}) // The controller and the jobs list the catalog on timers.
 		quiet := func(when string) {
 			t.Helper()
-			time.Sleep(idleFor) // until the tails are old enough for the bucket, and all that follows
+			time.Sleep(3 * idleFor) // until the tails are old enough for the bucket, and all that follows
 			synctest.Wait()
 			changes, commits, ranges := during(func() {})
 			if changes > 0 || commits > 0 {
 				t.Errorf("%s: a while without use changed the disk %d times, and wrote to the catalog %d times", when, changes, commits)
 			}
 			// The view's audit, and the purge of deleted streams: none of them by stream.
-			if ranges > 100 {
-				t.Errorf("%s: a while without use listed the catalog %d times", when, ranges)
+			if ranges > withoutStreams+100 {
+				t.Errorf("%s: a while without use listed the catalog %d times, but %d times without streams", when, ranges, withoutStreams)
 			}
 		}
-		ids := populate(t, n, brokertest.Size(100, 10))
+		ids := populate(t, n, nodetest.Sized(100, 10))
 		quiet("after appends")
 		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		n.Restart(nil)
+		n.Start()
 		quiet("after a restart")
 		appendEach(t, n, ids[:5], batch.NoProducer())
 		quiet("after a few more")
 		n.Kill()
-		n.Restart(nil)
+		n.Start()
 		quiet("after a crash")
 		if changes, commits, _ := during(func() { appendEach(t, n, ids[:1], batch.NoProducer()) }); changes == 0 || commits == 0 {
 			t.Errorf("one append: %d changes of the disk, %d of the catalog were counted", changes, commits)

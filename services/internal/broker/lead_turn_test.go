@@ -11,13 +11,11 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -39,17 +37,17 @@ func (h *heldGrants) Commit(ctx context.Context, t catalog.Transaction) (catalog
 	return h.KV.Commit(ctx, t)
 }
 
-func appendToEach(n *servicetest.Node, ids []meta.ShardID) func(context.Context, int) error {
+func appendToEach(n *nodetest.Node, ids []meta.ShardID) func(context.Context, int) error {
 	return func(ctx context.Context, i int) error {
-		_, err := n.Send(ctx, ids[i], broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "x")})
+		_, err := n.Send(ctx, ids[i], broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "x")})
 		return err
 	}
 }
 
 func TestElectionsTakeTurnsAtTheCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kv := &heldGrants{KV: memkv.New(memkv.Options{}), release: make(chan struct{})}
-		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}})
+		kv := &heldGrants{release: make(chan struct{})}
+		n := nodetest.StartNode(t, nodetest.Options{Tune: intercept(kv, &kv.KV)})
 		ids := brokertest.ManyStreams(n, electionsAtOnce+8, catalog.StreamConfig{})
 		kv.armed.Store(true)
 		together(t, len(ids), appendToEach(n, ids), func() {
@@ -64,13 +62,13 @@ func TestElectionsTakeTurnsAtTheCatalog(t *testing.T) {
 // After a power cut in periodic mode, each shard reads the bucket before it continues.
 func TestElectionsThatWaitForTheBucketHoldUpNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
+		n := nodetest.StartNode(t, nodetest.Options{Flags: []string{"--fsync=periodic"}})
 		ids := brokertest.ManyStreams(n, electionsAtOnce, catalog.StreamConfig{})
 		together(t, len(ids), appendToEach(n, ids), func() {})
-		disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepNone})
+		disk := n.Disk.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepNone})
 		n.Kill()
-		n.BootID = "another boot"
-		n.Restart(disk)
+		n.Flags = append(n.Flags, "--test-boot-id=another boot")
+		n.StartOn(disk)
 		fresh := n.Create("logs/fresh")
 		hanging := n.Faults.Hold(fault.Fault{})
 		together(t, len(ids), appendToEach(n, ids), func() {

@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/dir"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -26,7 +26,8 @@ func TestU3_ABrokersWholeStateIsReadOn(t *testing.T) {
 	kept := golden.Once(t, 1, "broker.tar.gz", func() []byte { return firstLevel(t) })
 	root := t.TempDir()
 	unpack(t, root, kept)
-	n := servicetest.Start(t, servicetest.Options{World: world(t, root)})
+	c := nodetest.Start(t, world(t, root))
+	n := c.Nodes[0]
 	app, tail := shardOf(t, n, "logs/app"), shardOf(t, n, "logs/tail")
 
 	want(t, n.Read(app, 0), "archived 1", "archived 2", "after the mark", "of a producer")
@@ -37,36 +38,37 @@ func TestU3_ABrokersWholeStateIsReadOn(t *testing.T) {
 		t.Errorf("a repeated batch: %+v, %v", again, err)
 	}
 	mustSend(t, n, app, p.next("the next"))
-	_, err = n.Send(n.Context(), tail, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "without the token")})
+	_, err = n.Send(c.Context(), tail, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "without the token")})
 	isErr(t, err, meta.ErrFenced)
 	n.Archive(app, "archived 3")
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	n.Restart(nil)
+	n.Start()
 	want(t, n.Read(app, 0), "archived 1", "archived 2", "after the mark", "of a producer", "the next", "archived 3")
 }
 
 // firstLevel is a broker's state after a clean stop, with something of everything.
 func firstLevel(t *testing.T) []byte {
 	root := t.TempDir()
-	n := servicetest.Start(t, servicetest.Options{World: world(t, root), FileSize: 256 << 10})
+	c := nodetest.Start(t, world(t, root).WithFlags("--wal-file-size=256KiB"))
+	n := c.Nodes[0]
 	app, tail := n.Create("logs/app"), n.Create("logs/tail")
 	n.Archive(app, "archived 1", "archived 2")
 	n.Append(app, "after the mark")
 	mustSend(t, n, app, producer(7).next("of a producer"))
 	n.Append(tail, "first", "second")
-	if _, err := n.Broker.Trim(n.Context(), tail, 1); err != nil {
+	if _, err := n.Broker.Trim(c.Context(), tail, 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Broker.Fence(n.Context(), tail, "token", true); err != nil {
+	if _, err := n.Broker.Fence(c.Context(), tail, "token", true); err != nil {
 		t.Fatal(err)
 	}
 	n.Delete(n.Create("logs/gone"))
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.KV.Range(t.Context(), catalog.RangeRequest{Limit: 1000})
+	rows, err := c.KV.Range(t.Context(), catalog.RangeRequest{Limit: 1000})
 	if err != nil || rows.More {
 		t.Fatal(rows.More, err)
 	}
@@ -125,7 +127,7 @@ func unpack(t *testing.T, root string, kept []byte) {
 }
 
 // world is what lies in a directory: data, runtime files, bucket, and the catalog's rows.
-func world(t *testing.T, root string) servicetest.World {
+func world(t *testing.T, root string) nodetest.Options {
 	for _, name := range []string{"data", "run", "objects"} {
 		if err := os.MkdirAll(filepath.Join(root, name), 0o755); err != nil {
 			t.Fatal(err)
@@ -152,15 +154,20 @@ func world(t *testing.T, root string) servicetest.World {
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
-	return servicetest.World{KV: kv, Bucket: b, FS: vfs.OS(), Dir: filepath.Join(root, "data"), Run: filepath.Join(root, "run")}
+	return nodetest.Options{
+		KV:     kv,
+		Bucket: b,
+		Flags:  []string{"--data=" + filepath.Join(root, "data"), "--runtime-dir=" + filepath.Join(root, "run"), "--wal-budget=64MiB"},
+		Tune:   nodetest.OnDisk(vfs.OS()),
+	}
 }
 
-func shardOf(t *testing.T, n *servicetest.Node, name string) meta.ShardID {
+func shardOf(t *testing.T, n *nodetest.Node, name string) meta.ShardID {
 	s, err := meta.ParseStreamName(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	row, err := n.Catalog.Stream(n.Context(), s)
+	row, err := n.Catalog.Stream(n.Cluster().Context(), s)
 	if err != nil {
 		t.Fatal(err)
 	}

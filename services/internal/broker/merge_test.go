@@ -14,8 +14,8 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -33,21 +33,21 @@ func merged(c fault.Call) bool {
 // Rows: T13, T4, B85
 func TestT13_ManySmallArchivesBecomeFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := servicetest.Options{Purge: time.Minute, Tiering: func(o *tiering.Options) { o.CacheBytes, o.ReadAhead = -1, -1 }}
+		o := nodetest.Options{Flags: []string{segmentsOnly, shortGrace}, Tune: nodetest.TuneStore(func(o *tiering.Options) { o.CacheBytes, o.ReadAhead = -1, -1 })}
 		c := trio(t, o)
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for i := range 100 {
 			want = append(want, fmt.Sprint(i))
-			c.Archive(id, want[i])
+			c.Nodes.Archive(id, want[i])
 			if i%10 == 0 {
 				for _, n := range c.Nodes { // with what it knows of the shard by then
-					if got, err := n.TryRead(n.Context(), id, 0); err == nil && !slices.Equal(got, want) {
+					if got, err := n.TryRead(c.Context(), id, 0); err == nil && !slices.Equal(got, want) {
 						t.Fatalf("node %s reads %q after %d archives", n.ID, got, i+1)
 					}
 				}
 			}
-			time.Sleep(10 * time.Second)
+			time.Sleep(3 * time.Second)
 		}
 		time.Sleep(5 * time.Minute)
 		n := c.Leader(id)
@@ -55,7 +55,7 @@ func TestT13_ManySmallArchivesBecomeFew(t *testing.T) {
 		if len(m.Segments) > 15 {
 			t.Errorf("%d segments are listed", len(m.Segments))
 		}
-		if got := c.Read(id, 0); !slices.Equal(got, want) {
+		if got := c.Nodes.Read(id, 0); !slices.Equal(got, want) {
 			t.Errorf("%q", got)
 		}
 		examine(t, n)
@@ -66,7 +66,8 @@ func TestT13_ManySmallArchivesBecomeFew(t *testing.T) {
 // archives on.
 func trimmed(t *testing.T, twins broker.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute, Twins: twins})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace}, Tune: brokertest.Mutated(twins)})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Archive(id, "0")
 		hold := n.Faults.Hold(fault.Fault{Match: merged})
@@ -75,15 +76,15 @@ func trimmed(t *testing.T, twins broker.Twins) (err error) {
 			n.Archive(id, fmt.Sprint(i+1))
 		}
 		<-hold.Arrived()
-		if _, err := n.Broker.Trim(n.Context(), id, 5); err != nil {
+		if _, err := n.Broker.Trim(c.Context(), id, 5); err != nil {
 			t.Fatal(err)
 		}
-		n.Eventually("the trim reaches the bucket", func() bool { return newest(n, id).StartOffset == 5 })
+		c.Eventually("the trim reaches the bucket", func() bool { return newest(n, id).StartOffset == 5 })
 		hold.Release()
 		time.Sleep(10 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err = n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "8"), Level: replica.Archive}); err != nil {
+		if _, err = n.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "8"), Level: replica.Archive}); err != nil {
 			return
 		}
 		want(t, n.Read(id, 5), "5", "6", "7", "8")
@@ -122,13 +123,13 @@ func TestT13_FailoverInAMerge(t *testing.T) {
 }
 
 func mergeHeldUp(t *testing.T, step int) bool {
-	c := trio(t, servicetest.Options{Purge: 30 * time.Second})
+	c := trio(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, "--sweep-interval=30s"}})
 	id := c.Nodes[0].Create("logs/app")
 	var values []string
 	add := func() {
 		t.Helper()
 		values = append(values, fmt.Sprint(len(values)))
-		c.Archive(id, values[len(values)-1])
+		c.Nodes.Archive(id, values[len(values)-1])
 	}
 	for range 7 {
 		add()
@@ -143,7 +144,7 @@ func mergeHeldUp(t *testing.T, step int) bool {
 	add()
 	select {
 	case <-hold.Arrived():
-	case <-time.After(brokertest.Size(10*time.Minute, 2*time.Minute)):
+	case <-time.After(2 * time.Minute):
 		return false
 	}
 	next := c.Nodes[(slices.Index(c.Nodes, old)+1)%3]
@@ -154,12 +155,12 @@ func mergeHeldUp(t *testing.T, step int) bool {
 	for range 9 {
 		add()
 	}
-	time.Sleep(brokertest.Size(10*time.Minute, 2*time.Minute))
-	if got := c.Read(id, 0); !slices.Equal(got, values) {
+	time.Sleep(2 * time.Minute)
+	if got := c.Nodes.Read(id, 0); !slices.Equal(got, values) {
 		t.Errorf("%q", got)
 	}
 	leader := c.Leader(id)
-	if err := leader.Broker.Sweep(leader.Context(), id); err != nil && !errors.Is(err, meta.ErrUnavailable) {
+	if err := leader.Broker.Sweep(c.Context(), id); err != nil && !errors.Is(err, meta.ErrUnavailable) {
 		t.Error(err)
 	}
 	if m := newest(leader, id); len(m.Segments) > 12 {
@@ -175,7 +176,8 @@ func mergeHeldUp(t *testing.T, step int) bool {
 // Rows: T14, T13
 func TestT14_SleepWaitsForAMerge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Sleep: 4 * time.Minute, Purge: time.Minute})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, "--hibernate-after=4m"}})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Archive(id, "0")
 		hold := n.Faults.Hold(fault.Fault{Match: merged})
@@ -195,7 +197,7 @@ func TestT14_SleepWaitsForAMerge(t *testing.T) {
 		if row := state(t, n, id); row.State != catalog.ShardHibernating {
 			t.Errorf("it is %s", row.State)
 		}
-		if left := n.Keys("streams/"); len(left) != 1 {
+		if left := c.Keys("streams/"); len(left) != 1 {
 			t.Errorf("%d segments are left: %q", len(left), left)
 		}
 	})

@@ -8,28 +8,27 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/mem"
-	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // powerCut restarts a node under a new storage id, with all that its disk had.
-func powerCut(n *servicetest.Node) {
-	disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
+func powerCut(n *nodetest.Node) {
+	disk := n.Disk.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
 	n.Kill()
-	n.BootID = "another"
-	n.Restart(disk)
+	n.Flags = append(n.Flags, "--test-boot-id=another")
+	n.StartOn(disk)
 }
 
 func TestNextLineageFindsTheManifestThatTheLogNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &brokertest.OmittingBucket{Bucket: mem.New("test")}
-		o := servicetest.Options{Mode: wal.Periodic}
+		o := nodetest.Options{Flags: []string{segmentsOnly, "--fsync=periodic"}}
 		o.Bucket = b
-		n := servicetest.Start(t, o)
+		n := nodetest.StartNode(t, o)
 		id := brokertest.ThreeSegments(n)
 		b.Hide("manifests/")
 		powerCut(n)
@@ -44,21 +43,22 @@ func TestNextLineageWaitsForAMissingManifest(t *testing.T) {
 	for _, advice := range []string{"put it back", "varve shard abandon"} {
 		t.Run(advice, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
+				c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, "--fsync=periodic"}})
+				n := c.Nodes[0]
 				id := brokertest.ThreeSegments(n)
 				time.Sleep(5 * time.Second)
-				putBack := brokertest.MoveAway(t, n, n.Keys("manifests/")...)
+				putBack := brokertest.MoveAway(t, n, c.Keys("manifests/")...)
 				powerCut(n)
-				if _, err := n.Broker.Lead(n.Context(), id); err == nil || !strings.Contains(err.Error(), advice) {
+				if _, err := n.Broker.Lead(c.Context(), id); err == nil || !strings.Contains(err.Error(), advice) {
 					t.Fatalf("Lead = %v, want an error with advice", err)
 				}
 				if advice == "put it back" {
 					putBack()
 				} else {
-					if _, err := n.Broker.Abandon(n.Context(), id, []meta.StorageID{state(t, n, id).Members[0].Storage}, false); err != nil {
+					if _, err := n.Broker.Abandon(c.Context(), id, []meta.StorageID{state(t, n, id).Members[0].Storage}, false); err != nil {
 						t.Fatal(err)
 					}
-					if r := brokertest.Repair(alone(n), id, true); r.GivenUp != (tiering.OffsetRange{}) {
+					if r := brokertest.Repair(c, id, true); r.GivenUp != (tiering.OffsetRange{}) {
 						t.Errorf("repair = %+v, want nothing given up", r)
 					}
 				}
@@ -72,15 +72,16 @@ func TestNextLineageWaitsForAMissingManifest(t *testing.T) {
 func TestAbandonFindsTheManifestThatTheRowNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &brokertest.OmittingBucket{Bucket: mem.New("test")}
-		o := servicetest.Options{Sleep: time.Minute}
+		o := nodetest.Options{Flags: []string{segmentsOnly, "--hibernate-after=1m"}}
 		o.Bucket = b
-		n := servicetest.Start(t, o)
+		c := nodetest.Start(t, o)
+		n := c.Nodes[0]
 		id := brokertest.ThreeSegments(n)
 		brokertest.AwaitHibernation(n, 3*time.Minute, id)
 		base := newest(n, id)
 		b.Hide(base.Key())
 		startOf(t, n, id)
-		if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+		if _, err := n.Broker.Abandon(c.Context(), id, lost(n, id), false); err != nil {
 			t.Fatal(err)
 		}
 		if got := state(t, n, id).Base; got.Mark != base.Mark {

@@ -1,7 +1,6 @@
 package broker_test
 
 import (
-	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -14,7 +13,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
@@ -24,7 +23,11 @@ import (
 func TestOneSyncForAllStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewFault(vfstest.NewMem(1))
-		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: disk}, Budget: 256 << 20, FileSize: 16 << 20})
+		c := nodetest.Start(t, nodetest.Options{}.With(
+			nodetest.SmallLog(256<<20, 16<<20),
+			nodetest.OnDisk(disk),
+		))
+		n := c.Nodes[0]
 		const streams = 64
 		ids := make([]meta.ShardID, streams)
 		for i := range ids {
@@ -45,7 +48,7 @@ func TestOneSyncForAllStreams(t *testing.T) {
 		var answers sync.WaitGroup
 		appendTo := func(id meta.ShardID) {
 			answers.Add(1)
-			err := n.Broker.Append(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "x"), Level: replica.Quorum}, func(_ broker.Result, err error) {
+			err := n.Broker.Append(c.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "x"), Level: replica.Quorum}, func(_ broker.Result, err error) {
 				if err != nil {
 					t.Error(err)
 				}
@@ -71,10 +74,10 @@ func TestOneSyncForAllStreams(t *testing.T) {
 // An append copies its bytes once, into the group that goes to the disk, and
 // allocates nothing that grows with them.
 func TestAppendDoesNotCopyTheBatch(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{
-		World:  servicetest.World{FS: vfs.OS(), Dir: filepath.Join(t.TempDir(), "varve")},
-		Budget: 256 << 20, FileSize: 32 << 20,
-	})
+	n := nodetest.StartNode(t, nodetest.Options{}.With(
+		nodetest.SmallLog(256<<20, 32<<20),
+		nodetest.OnDisk(vfs.OS()),
+	))
 	id := n.Create("logs/app")
 	const appends = 40
 	batches := make([][]byte, 2*appends)

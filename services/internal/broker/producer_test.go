@@ -11,13 +11,13 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: C9, B151
 func TestC9_UnknownProducerAboveZero(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	n := nodetest.StartNode(t, nodetest.Options{})
 	id := n.Create("logs/app")
 	p := producer(4)
 	p.p.Sequence = 3
@@ -43,7 +43,8 @@ func TestC9_UnknownProducerAboveZero(t *testing.T) {
 
 // Rows: C9
 func TestC9_ProducersMaxRefusesNewOnesAndEvictsNobody(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{})
+	n := c.Nodes[0]
 	id := n.CreateWith("logs/app", catalog.StreamConfig{ProducersMax: 3})
 	all := []*sequence{producer(1), producer(2), producer(3)}
 	for _, p := range all {
@@ -61,16 +62,17 @@ func TestC9_ProducersMaxRefusesNewOnesAndEvictsNobody(t *testing.T) {
 		mustSend(t, n, id, p.next("x"))
 	}
 	n.Append(id, "without a producer")
-	n.Restart(stops["killed"](n))
+	stops["killed"](n)
+	n.Start()
 	refused()
 	for _, p := range all {
 		mustSend(t, n, id, p.next("x"))
 	}
-	if _, err := n.Catalog.UpdateStream(n.Context(), id.Stream, catalog.StreamConfig{ProducersMax: 4}, 0); err != nil {
+	if _, err := n.Catalog.UpdateStream(c.Context(), id.Stream, catalog.StreamConfig{ProducersMax: 4}, 0); err != nil {
 		t.Fatal(err)
 	}
 	n.Broker.Streams().Forget(id.Stream)
-	if _, err := n.Broker.Streams().Get(n.Context(), id.Stream, 0); err != nil {
+	if _, err := n.Broker.Streams().Get(c.Context(), id.Stream, 0); err != nil {
 		t.Fatal(err)
 	}
 	mustSend(t, n, id, first)
@@ -78,9 +80,9 @@ func TestC9_ProducersMaxRefusesNewOnesAndEvictsNobody(t *testing.T) {
 
 // Rows: E31, B148
 func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
-	disk := vfstest.NewMem(1)
-	faults := vfstest.NewFault(disk)
-	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: faults}})
+	var faults *vfstest.Fault
+	c := nodetest.Start(t, nodetest.Options{Tune: faultyDisk(&faults)})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	p := producer(6)
 	mustSend(t, n, id, p.next("0"))
@@ -88,7 +90,7 @@ func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
 	answers := make(chan string, 4)
 	ask := func(what string, a broker.Append) {
 		t.Helper()
-		err := n.Broker.Append(n.Context(), id, a, func(r broker.Result, err error) {
+		err := n.Broker.Append(c.Context(), id, a, func(r broker.Result, err error) {
 			answers <- fmt.Sprintf("%s: first %d duplicate %t failed %t", what, r.First, r.Duplicate, err != nil)
 		})
 		if err != nil {
@@ -100,7 +102,7 @@ func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
 	ask("append", broker.Append{Batch: slices.Clone(second)})
 	ask("retry", broker.Append{Batch: slices.Clone(second)})
 	ask("condition", broker.Append{
-		Batch:      servicetest.Batch(batch.NoProducer(), "c"),
+		Batch:      nodetest.Batch(batch.NoProducer(), "c"),
 		Conditions: broker.Conditions{ExpectedOffset: &expected},
 	})
 	select {
@@ -108,7 +110,7 @@ func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
 		t.Fatalf("%s, before anything of it was on disk", a)
 	default:
 	}
-	left := disk.CrashClone(vfstest.CrashOptions{})
+	left := n.Disk.CrashClone(vfstest.CrashOptions{})
 	release()
 	got := []string{<-answers, <-answers, <-answers}
 	slices.Sort(got)
@@ -116,7 +118,7 @@ func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
 	n.Kill()
 	// The disk as it was while all of them waited: the second batch is not there, and
 	// its retry is stored, not called a duplicate.
-	n.Restart(left)
+	n.StartOn(left)
 	if r := mustSend(t, n, id, second); r.Duplicate || r.First != 1 {
 		t.Fatalf("retry: %+v", r)
 	}
@@ -127,12 +129,13 @@ func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
 func TestB146_ASequenceIsNeverReusedForOtherContent(t *testing.T) {
 	for name, stop := range stops {
 		t.Run(name, func(t *testing.T) {
-			n := servicetest.Start(t, servicetest.Options{})
+			n := nodetest.StartNode(t, nodetest.Options{})
 			id := n.Create("logs/app")
 			p := producer(7)
 			lostAnswer := *p
 			mustSend(t, n, id, p.next("record 1"))
-			n.Restart(stop(n))
+			stop(n)
+			n.Start()
 			_, err := send(n, id, lostAnswer.next("record 2"))
 			isErr(t, err, meta.ErrInvalid)
 			want(t, n.Read(id, 0), "record 1")
@@ -145,7 +148,8 @@ func TestB152_TrimmedProducersAndOffsetsGoOn(t *testing.T) {
 	for name, stop := range stops {
 		for _, archived := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, archived %t", name, archived), func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{})
+				c := nodetest.Start(t, nodetest.Options{})
+				n := c.Nodes[0]
 				id := n.Create("logs/app")
 				p := producer(8)
 				first := p.next("0", "1")
@@ -154,12 +158,13 @@ func TestB152_TrimmedProducersAndOffsetsGoOn(t *testing.T) {
 					n.Archive(id, "2")
 				}
 				all := tail(n, id)
-				if _, err := n.Broker.Trim(n.Context(), id, all); err != nil {
+				if _, err := n.Broker.Trim(c.Context(), id, all); err != nil {
 					t.Fatal(err)
 				}
-				n.Restart(stop(n))
+				stop(n)
+				n.Start()
 				want(t, n.Read(id, all))
-				if _, err := n.TryRead(n.Context(), id, 0); !errors.As(err, new(*meta.OffsetOutOfRange)) {
+				if _, err := n.TryRead(c.Context(), id, 0); !errors.As(err, new(*meta.OffsetOutOfRange)) {
 					t.Fatalf("read of what is trimmed: %v", err)
 				}
 				if r := mustSend(t, n, id, first); !r.Duplicate || r.First != stored.First {
@@ -176,25 +181,27 @@ func TestB152_TrimmedProducersAndOffsetsGoOn(t *testing.T) {
 
 // Levels none and leader are a hint: they take no producer and no condition.
 func TestLevels(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	for level := range 4 {
-		if _, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), fmt.Sprint(level)), Level: replica.Level(level)}); err != nil {
+		if _, err := n.Send(c.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), fmt.Sprint(level)), Level: replica.Level(level)}); err != nil {
 			t.Fatalf("level %d: %v", level, err)
 		}
 	}
 	want(t, n.Read(id, 0), "0", "1", "2", "3")
 	token := "mine"
-	if _, err := n.Broker.Fence(n.Context(), id, token, true); err != nil {
+	if _, err := n.Broker.Fence(c.Context(), id, token, true); err != nil {
 		t.Fatal(err)
 	}
-	_, err := send(n, id, servicetest.Batch(batch.NoProducer(), "no token"))
+	_, err := send(n, id, nodetest.Batch(batch.NoProducer(), "no token"))
 	isErr(t, err, meta.ErrFenced)
-	n.Restart(stops["killed"](n))
-	_, err = send(n, id, servicetest.Batch(batch.NoProducer(), "no token"))
+	stops["killed"](n)
+	n.Start()
+	_, err = send(n, id, nodetest.Batch(batch.NoProducer(), "no token"))
 	isErr(t, err, meta.ErrFenced)
-	if _, err := n.Send(n.Context(), id, broker.Append{
-		Batch:      servicetest.Batch(batch.NoProducer(), "4"),
+	if _, err := n.Send(c.Context(), id, broker.Append{
+		Batch:      nodetest.Batch(batch.NoProducer(), "4"),
 		Conditions: broker.Conditions{FenceToken: &token},
 	}); err != nil {
 		t.Fatal(err)

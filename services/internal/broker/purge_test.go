@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -13,7 +13,8 @@ import (
 // Many deleted streams that can't be purged hold up none of the others.
 // Rows: N5
 func TestN5_APurgeThatFailsHoldsNoOtherUp(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{})
+	n := c.Nodes[0]
 	n.Faults.Inject(fault.Fault{Key: "/bad-", Times: -1, Before: bucket.ErrInvalid})
 	for i := range 120 {
 		n.Delete(n.Create(fmt.Sprintf("logs/bad-%03d", i)))
@@ -21,8 +22,8 @@ func TestN5_APurgeThatFailsHoldsNoOtherUp(t *testing.T) {
 	id := n.Create("logs/good")
 	n.Archive(id, "a")
 	n.Delete(id)
-	n.Eventually("the good one is purged", func() bool {
-		left, err := n.Catalog.Purges(n.Context(), catalog.Purge{}, 1000)
+	c.Eventually("the good one is purged", func() bool {
+		left, err := n.Catalog.Purges(c.Context(), catalog.Purge{}, 1000)
 		for _, p := range left {
 			if p.Stream.Name == "good" {
 				return false
@@ -30,7 +31,7 @@ func TestN5_APurgeThatFailsHoldsNoOtherUp(t *testing.T) {
 		}
 		return err == nil && len(left) == 120
 	})
-	if keys := n.Keys("streams/logs/good"); len(keys) > 0 {
+	if keys := c.Keys("streams/logs/good"); len(keys) > 0 {
 		t.Fatalf("left in the bucket: %q", keys)
 	}
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // follow reads a shard from the start until it has seen so many records, waiting
 // at the tail, with pages of about a size.
-func follow(ctx context.Context, n *servicetest.Node, id meta.ShardID, page, records int) (offsets []meta.Offset, cold int, err error) {
+func follow(ctx context.Context, n *nodetest.Node, id meta.ShardID, page, records int) (offsets []meta.Offset, cold int, err error) {
 	r, err := n.Broker.Reads().Open(ctx, id)
 	if err != nil {
 		return nil, 0, err
@@ -56,14 +56,15 @@ func follow(ctx context.Context, n *servicetest.Node, id meta.ShardID, page, rec
 //
 // Rows: B91, B92, C2
 func TestB91_ReadersCrossTheBorderWhileItMoves(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{FileSize: 64 << 10, Budget: 2 << 20})
+	c := nodetest.Start(t, nodetest.Options{Tune: nodetest.SmallLog(2<<20, 64<<10)})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	const rounds, each = 12, 20
 	var wg sync.WaitGroup
 	var colds atomic.Int64
 	for reader := range 4 {
 		wg.Go(func() {
-			offsets, cold, err := follow(n.Context(), n, id, 1<<(reader*4), rounds*each)
+			offsets, cold, err := follow(c.Context(), n, id, 1<<(reader*4), rounds*each)
 			colds.Add(int64(cold))
 			if err != nil {
 				t.Errorf("reader %d: %v", reader, err)
@@ -81,12 +82,12 @@ func TestB91_ReadersCrossTheBorderWhileItMoves(t *testing.T) {
 			n.Append(id, fmt.Sprintf("%d-%d %s", round, i, strings.Repeat("z", 512)))
 		}
 		n.Archive(id, fmt.Sprint(round))
-		if err := n.Broker.Checkpoint(n.Context()); err != nil {
+		if err := n.Broker.Checkpoint(c.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	wg.Wait()
-	offsets, cold, err := follow(n.Context(), n, id, 1<<16, rounds*each)
+	offsets, cold, err := follow(c.Context(), n, id, 1<<16, rounds*each)
 	if err != nil || len(offsets) != rounds*each || cold == 0 {
 		t.Fatalf("%d records, %d cold pages, %v", len(offsets), cold, err)
 	}
@@ -97,7 +98,8 @@ func TestB190_TimeIsFoundOnBothSidesOfTheBorder(t *testing.T) {
 	var now atomic.Int64
 	now.Store(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro())
 	clock := func() time.Time { return time.UnixMicro(now.Load()) }
-	n := servicetest.Start(t, servicetest.Options{Now: clock})
+	c := nodetest.Start(t, nodetest.Options{Tune: nodetest.Clock(clock)})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	type stamp struct {
 		at   meta.Offset
@@ -106,7 +108,7 @@ func TestB190_TimeIsFoundOnBothSidesOfTheBorder(t *testing.T) {
 	var stamps []stamp
 	check := func(start meta.Offset) {
 		t.Helper()
-		r, err := n.Broker.Reads().Open(n.Context(), id)
+		r, err := n.Broker.Reads().Open(c.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,13 +126,13 @@ func TestB190_TimeIsFoundOnBothSidesOfTheBorder(t *testing.T) {
 						break
 					}
 				}
-				got, err := r.FindTime(n.Context(), s.time+d)
+				got, err := r.FindTime(c.Context(), s.time+d)
 				if err != nil || got != max(expect, start) {
 					t.Fatalf("time of offset %d%+d: found %d, want %d, %v", s.at, d, got, max(expect, start), err)
 				}
 			}
 		}
-		if got, err := r.FindTime(n.Context(), 0); err != nil || got != start {
+		if got, err := r.FindTime(c.Context(), 0); err != nil || got != start {
 			t.Fatalf("the oldest time: %d, %v", got, err)
 		}
 	}
@@ -147,11 +149,12 @@ func TestB190_TimeIsFoundOnBothSidesOfTheBorder(t *testing.T) {
 		stamps = append(stamps, stamp{r.First, r.Time})
 		check(0)
 	}
-	if _, err := n.Broker.Trim(n.Context(), id, 5); err != nil { // inside a batch, in the bucket
+	if _, err := n.Broker.Trim(c.Context(), id, 5); err != nil { // inside a batch, in the bucket
 		t.Fatal(err)
 	}
 	check(5)
-	n.Restart(stops["killed"](n))
+	stops["killed"](n)
+	n.Start()
 	check(5)
 }
 
@@ -162,12 +165,16 @@ func TestB190_TimeIsFoundOnBothSidesOfTheBorder(t *testing.T) {
 func TestB190_TimeIsFoundWhileTheBorderMoves(t *testing.T) {
 	disk := vfstest.NewFault(vfstest.NewMem(1))
 	var now atomic.Int64 // no two moments are the same
-	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: disk}, Now: func() time.Time { return time.UnixMicro(now.Add(1)) }})
+	c := nodetest.Start(t, nodetest.Options{}.With(
+		nodetest.OnDisk(disk),
+		nodetest.Clock(func() time.Time { return time.UnixMicro(now.Add(1)) }),
+	))
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	apart := strings.Repeat("x", 200<<10) // so large that the log looks at one after the other
 	n.Append(id, apart)
 	second := n.Append(id, apart)
-	r, err := n.Broker.Reads().Open(n.Context(), id)
+	r, err := n.Broker.Reads().Open(c.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +185,7 @@ func TestB190_TimeIsFoundWhileTheBorderMoves(t *testing.T) {
 			n.Archive(id, "all of it leaves the log")
 		}
 	}, nil)
-	if at, err := r.FindTime(n.Context(), second.Time); err != nil || at != second.First || !looked.Load() {
+	if at, err := r.FindTime(c.Context(), second.Time); err != nil || at != second.First || !looked.Load() {
 		t.Fatalf("found %d, want %d, %v", at, second.First, err)
 	}
 }
@@ -186,19 +193,21 @@ func TestB190_TimeIsFoundWhileTheBorderMoves(t *testing.T) {
 // Rows: B93
 func TestB93_ShortWaitsMakeProgressOnASlowBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		c := nodetest.Start(t, nodetest.Options{Latency: &nodetest.Latency{}}) // Only downloads are slow.
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Archive(id, "cold")
-		n.Restart(stops["clean stop"](n)) // nothing is cached
+		stops["clean stop"](n)
+		n.Start() // nothing is cached
 		n.Faults.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 200 * time.Millisecond})
-		r, err := n.Broker.Reads().Open(n.Context(), id)
+		r, err := n.Broker.Reads().Open(c.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer r.Close()
 		n.Faults.ResetCounts()
 		tries := 0
-		n.Eventually("the record", func() bool {
+		c.Eventually("the record", func() bool {
 			tries++
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 			defer cancel()
@@ -213,13 +222,14 @@ func TestB93_ShortWaitsMakeProgressOnASlowBucket(t *testing.T) {
 
 // Every waiting reader is woken by every append: none sleeps through one.
 func TestWaitIsNeverSleptThrough(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	const records = 200
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			if _, _, err := follow(n.Context(), n, id, 1, records); err != nil {
+			if _, _, err := follow(c.Context(), n, id, 1, records); err != nil {
 				t.Error(err)
 			}
 		})
@@ -232,10 +242,11 @@ func TestWaitIsNeverSleptThrough(t *testing.T) {
 
 // A drain ends every wait at once, and new calls are told so.
 func TestDrainEndsWaitsAndRefuses(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	c := nodetest.Start(t, nodetest.Options{})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	n.Append(id, "a")
-	r, err := n.Broker.Reads().Open(n.Context(), id)
+	r, err := n.Broker.Reads().Open(c.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -246,7 +257,7 @@ func TestDrainEndsWaitsAndRefuses(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Fatal(err)
 	}
-	_, err = send(n, id, servicetest.Batch(batch.NoProducer(), "late"))
+	_, err = send(n, id, nodetest.Batch(batch.NoProducer(), "late"))
 	isErr(t, err, meta.ErrUnavailable)
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
@@ -254,20 +265,20 @@ func TestDrainEndsWaitsAndRefuses(t *testing.T) {
 	if _, err := r.Read(context.Background(), 0, 1); err == nil {
 		t.Fatal("a reader reads on after the stop")
 	}
-	n.Restart(nil)
+	n.Start()
 	want(t, n.Read(id, 0), "a")
 }
 
 // Cancelling a wait for an answer does not cancel the append, and says so.
 func TestCancelledCommandMayStillBeCarriedOut(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
+	n := nodetest.StartNode(t, nodetest.Options{})
 	id := n.Create("logs/app")
-	hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/"})
+	hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "packs/"})
 	defer hold.Release()
-	answered := begin(n, id, servicetest.Batch(batch.NoProducer(), "a"))
+	answered := begin(n, id, nodetest.Batch(batch.NoProducer(), "a"))
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "b"), Level: replica.Archive})
+	_, err := n.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "b"), Level: replica.Archive})
 	if err == nil {
 		t.Fatal("a cancelled append at level archive was answered")
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // A follower that is behind gets the commit mark only with entries. It must take the mark even if
@@ -17,18 +17,18 @@ import (
 // Rows: W4
 func TestW4_FullFollowerTakesTheCommitMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Budget: 2 << 20, FileSize: 256 << 10})
+		c := trio(t, nodetest.Options{Tune: nodetest.SmallLog(2<<20, 256<<10)})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "first")
+		c.Nodes.Append(id, "first")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		leader, full, other := roles(t, c, id)
 		cut(c, other, true)
 
 		// While the answer to the second batch is held, the leader does not send the third.
-		answer := c.Peers.Hold(full.ID, leader.ID)
+		answer := c.Cut(full, leader)
 		var results []<-chan error
 		for _, value := range []string{"second", "third"} {
-			results = append(results, begin(leader, id, servicetest.Batch(batch.NoProducer(), value)))
+			results = append(results, begin(leader, id, nodetest.Batch(batch.NoProducer(), value)))
 			synctest.Wait()
 		}
 		before, led := brokertest.ViewOf(t, full, id), brokertest.ViewOf(t, leader, id)
@@ -52,7 +52,7 @@ func TestW4_FullFollowerTakesTheCommitMark(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		want(t, c.Read(id, 0), "first", "second", "third")
+		want(t, c.Nodes.Read(id, 0), "first", "second", "third")
 	})
 }
 
@@ -61,13 +61,13 @@ func TestW4_FullFollowerTakesTheCommitMark(t *testing.T) {
 // Rows: W4
 func TestW4_BatchKeepsNoArchiveMarkOutOfFullFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Budget: 2 << 20, FileSize: 256 << 10})
+		c := trio(t, nodetest.Options{Tune: nodetest.SmallLog(2<<20, 256<<10)})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "first")
+		c.Nodes.Append(id, "first")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		leader, a, b := roles(t, c, id)
-		toA, toB := c.Peers.Hold(leader.ID, a.ID), c.Peers.Hold(leader.ID, b.ID)
-		result := begin(leader, id, servicetest.Batch(batch.NoProducer(), "second"))
+		toA, toB := c.Cut(leader, a), c.Cut(leader, b)
+		result := begin(leader, id, nodetest.Batch(batch.NoProducer(), "second"))
 		defer reserveWholeLog(t, a)()
 		defer reserveWholeLog(t, b)()
 		toA()
@@ -77,12 +77,12 @@ func TestW4_BatchKeepsNoArchiveMarkOutOfFullFollowers(t *testing.T) {
 			t.Fatal(err)
 		}
 		brokertest.AwaitArchived(leader, time.Minute, id)
-		want(t, c.Read(id, 0), "first", "second")
+		want(t, c.Nodes.Read(id, 0), "first", "second")
 	})
 }
 
 // reserveWholeLog takes all the space that a node's log has for batches, until free is called.
-func reserveWholeLog(t *testing.T, n *servicetest.Node) (free func()) {
+func reserveWholeLog(t *testing.T, n *nodetest.Node) (free func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()

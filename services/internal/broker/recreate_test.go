@@ -12,7 +12,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // deafKV tells nobody of changes: whoever watches it hears of them as late as can be.
@@ -27,8 +28,8 @@ func (silence) Err() error                { return nil }
 func (silence) Close()                    {}
 
 // begins reports what of an old stream shows in the new one of its name.
-func begins(n *servicetest.Node, id meta.ShardID, first []byte) error {
-	values, err := n.TryRead(n.Context(), id, 0)
+func begins(n *nodetest.Node, id meta.ShardID, first []byte) error {
+	values, err := n.TryRead(n.Cluster().Context(), id, 0)
 	if err != nil || len(values) > 0 {
 		return fmt.Errorf("the new stream begins with %q, %v", values, err)
 	}
@@ -43,11 +44,13 @@ func begins(n *servicetest.Node, id meta.ShardID, first []byte) error {
 // heard of it when the new one is used.
 func TestN1_TwinStateByName(t *testing.T) {
 	run := func(twins broker.Twins) error {
-		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: deafKV{memkv.New(memkv.Options{})}}, Twins: twins})
+		deaf := &deafKV{}
+		c := nodetest.Start(t, nodetest.Options{}.With(intercept(deaf, &deaf.KV), brokertest.Mutated(twins)))
+		n := c.Nodes[0]
 		old, p := n.Create("logs/app"), producer(5)
 		first := p.next("old")
 		mustSend(t, n, old, slices.Clone(first))
-		if _, err := n.Catalog.Delete(n.Context(), old.Stream, 0); err != nil {
+		if _, err := n.Catalog.Delete(c.Context(), old.Stream, 0); err != nil {
 			t.Fatal(err)
 		}
 		return begins(n, n.Create("logs/app"), first)
@@ -64,7 +67,10 @@ func TestN2_TwinRevisionNotClock(t *testing.T) {
 	run := func(twins catalog.Twins) (err error) {
 		synctest.Test(t, func(t *testing.T) {
 			kv := memkv.New(memkv.Options{})
-			n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Names: twins, Twins: broker.Twins{TrustRewound: true}})
+			n := nodetest.StartNode(t, nodetest.Options{KV: kv}.With(
+				brokertest.MutatedCatalog(twins),
+				brokertest.Mutated(broker.Twins{TrustRewound: true}),
+			))
 			n.Create("logs/other")
 			synctest.Wait() // The journal's writes would otherwise precede only the first creation.
 			older := kv.Backup()
@@ -115,18 +121,22 @@ func caughtInSomeRun(t *testing.T, run func() error) {
 // sleeper runs a node over a delete and a recreate that happen while it is down, and
 // reports what it keeps of the old incarnation.
 func sleeper(t *testing.T, twins broker.Twins) error {
-	n := servicetest.Start(t, servicetest.Options{})
+	var mutations broker.Twins
+	n := nodetest.StartNode(t, nodetest.Options{Tune: nodetest.TuneBroker(func(o *broker.Options) { o.Twins = mutations })})
 	old := n.Create("logs/app")
 	n.Append(old, "old")
-	n.Restart(stops["killed"](n)) // the entries are replayed
-	cat := n.Catalog
+	stops["killed"](n)
+	n.Start() // the entries are replayed
+	cat := openCatalog(n.Cluster())
 	n.Kill()
 	if _, err := cat.Delete(context.Background(), old.Stream, 0); err != nil {
 		t.Fatal(err)
 	}
-	id := n.Create("logs/app")
-	n.Twins = twins
-	n.Restart(nil)
+	row, _, err := cat.Create(t.Context(), catalog.CreateStream{Name: old.Stream, Shards: 1})
+	n.Cluster().Must(err)
+	id := row.Shard(0)
+	mutations = twins
+	n.Start()
 	want(t, n.Read(id, 0))
 	n.Append(id, "new")
 	if tail := heldIn(n, old); tail > 0 {
@@ -135,12 +145,13 @@ func sleeper(t *testing.T, twins broker.Twins) error {
 	if d := n.Broker.Held(old.Stream); len(d) != 1 {
 		return fmt.Errorf("it holds %v", d)
 	}
-	n.Restart(stops["killed"](n))
+	stops["killed"](n)
+	n.Start()
 	want(t, n.Read(id, 0), "new")
 	return nil
 }
 
-func heldIn(n *servicetest.Node, id meta.ShardID) int64 {
+func heldIn(n *nodetest.Node, id meta.ShardID) int64 {
 	for _, tail := range n.Broker.Log().Tails() {
 		if tail.ID == id {
 			return tail.Bytes

@@ -13,8 +13,8 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // A broker follows the brokers that follow it. If it kept space in its log reserved while it waits
@@ -47,21 +47,21 @@ func together(t *testing.T, count int, f func(ctx context.Context, i int) error,
 
 func TestManyShardsOpenAtOnceAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, brokertest.Slicing(servicetest.Options{Budget: 6 << 20, FileSize: 1 << 20}))
-		ids := brokertest.ManyStreams(c.Nodes[0], brokertest.Size(144, 48), catalog.StreamConfig{})
+		c := trio(t, brokertest.Slicing(nodetest.Options{Tune: nodetest.SmallLog(6<<20, 1<<20)}))
+		ids := brokertest.ManyStreams(c.Nodes[0], nodetest.Sized(144, 48), catalog.StreamConfig{})
 		for _, id := range ids {
-			c.Append(id, "first")
+			c.Nodes.Append(id, "first")
 		}
 		time.Sleep(2 * brokertest.SliceAge)
 		for _, n := range c.Nodes {
 			n.Kill()
 		}
 		for _, n := range c.Nodes {
-			n.Restart(nil)
+			n.Start()
 		}
 		time.Sleep(2 * time.Second)
 		together(t, len(ids), func(ctx context.Context, i int) error {
-			_, err := c.Send(ctx, ids[i], broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 1 << 30}, "second"), Level: replica.Archive})
+			_, err := c.Nodes.Send(ctx, ids[i], broker.Append{Batch: nodetest.Batch(batch.Producer{ID: 1 << 30}, "second"), Level: replica.Archive})
 			return err
 		}, func() {})
 	})
@@ -71,22 +71,21 @@ func TestWaitingForAQuorumReservesNoSpace(t *testing.T) {
 	for _, waiting := range []string{"command", "opening"} {
 		t.Run(waiting, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2})
-				brokertest.AwaitBrokers(c)
+				c := nodetest.Start(t, nodetest.Options{Brokers: 2, Flags: []string{"--replicas=2"}})
 				n := c.Nodes[0]
 				ids := brokertest.ManyStreams(n, 4, catalog.StreamConfig{})
 				for _, id := range ids {
-					c.Append(id, "first")
+					c.Nodes.Append(id, "first")
 					c.Lead(n, id)
 				}
 				if waiting == "opening" {
 					n.Kill()
-					n.Restart(nil)
+					n.Start()
 				}
 				time.Sleep(time.Second)
 				cut(c, n, true)
 				together(t, len(ids), func(ctx context.Context, i int) error {
-					return c.Do(ctx, func(b *broker.Broker) error {
+					return c.Nodes.Do(ctx, func(b *broker.Broker) error {
 						_, err := b.Fence(ctx, ids[i], "token", false)
 						return err
 					})
@@ -103,17 +102,16 @@ func TestWaitingForAQuorumReservesNoSpace(t *testing.T) {
 
 func TestAppendsThatWaitForFollowersLeaveSpaceForOtherLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2, Budget: 2 << 20, FileSize: 256 << 10})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 2, Flags: []string{"--replicas=2"}, Tune: nodetest.SmallLog(2<<20, 256<<10)})
 		ids := brokertest.ManyStreams(c.Nodes[0], 2, catalog.StreamConfig{})
 		for i, id := range ids {
-			c.Append(id, "first")
+			c.Nodes.Append(id, "first")
 			c.Lead(c.Nodes[i], id)
 		}
 		cut(c, c.Nodes[0], true)
 		value := strings.Repeat("x", 16<<10)
 		together(t, 160, func(ctx context.Context, i int) error {
-			_, err := c.Nodes[i%2].Send(ctx, ids[i%2], broker.Append{Batch: servicetest.Batch(batch.NoProducer(), value)})
+			_, err := c.Nodes[i%2].Send(ctx, ids[i%2], broker.Append{Batch: nodetest.Batch(batch.NoProducer(), value)})
 			return err
 		}, func() { cut(c, c.Nodes[0], false) })
 	})
@@ -123,7 +121,7 @@ func TestAppendsThatWaitForFollowersLeaveSpaceForOtherLeaders(t *testing.T) {
 // than one of them.
 func TestWaitingOpeningsDoNotShareTheSpaceForAMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := servicetest.StartCluster(t, 1, servicetest.Options{Budget: 6 << 20, FileSize: 1 << 20}).Nodes[0].Broker
+		b := nodetest.Start(t, nodetest.Options{Tune: nodetest.SmallLog(6<<20, 1<<20)}).Nodes[0].Broker
 		const base = 64 << 10
 		release, err := b.ReserveOpening(t.Context(), base) // The log adjusts its slack to this size.
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
@@ -18,7 +18,7 @@ type sequence struct{ p batch.Producer }
 func producer(id int64) *sequence { return &sequence{batch.Producer{ID: id}} }
 
 func (s *sequence) next(values ...string) []byte {
-	b := servicetest.Batch(s.p, values...)
+	b := nodetest.Batch(s.p, values...)
 	s.p.Sequence = batch.NextSequence(s.p.Sequence, len(values))
 	return b
 }
@@ -27,7 +27,8 @@ func (s *sequence) next(values ...string) []byte {
 func TestC2_OffsetsGoOnOverEveryStop(t *testing.T) {
 	for name, stop := range stops {
 		t.Run(name, func(t *testing.T) {
-			n := servicetest.Start(t, servicetest.Options{})
+			c := nodetest.Start(t, nodetest.Options{})
+			n := c.Nodes[0]
 			id := n.Create("logs/app")
 			var all []string
 			for i := range 5 {
@@ -40,11 +41,12 @@ func TestC2_OffsetsGoOnOverEveryStop(t *testing.T) {
 					all = append(all, v, v+"'")
 				}
 				want(t, n.Read(id, 0), all...)
-				n.Restart(stop(n))
+				stop(n)
+				n.Start()
 			}
 			want(t, n.Read(id, 0), all...)
 			want(t, n.Read(id, 7), all[7:]...)
-			ends, err := n.Broker.CheckTail(n.Context(), id)
+			ends, err := n.Broker.CheckTail(c.Context(), id)
 			if err != nil || ends.Tail != meta.Offset(len(all)) || ends.Start != 0 {
 				t.Fatalf("ends %+v, %v", ends, err)
 			}
@@ -57,7 +59,7 @@ func TestC3_W11_ResendGetsFirstAnswerOverEveryStop(t *testing.T) {
 	for name, stop := range stops {
 		for _, archived := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, archived %t", name, archived), func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{})
+				n := nodetest.StartNode(t, nodetest.Options{})
 				id := n.Create("logs/app")
 				p := producer(77)
 				var sent [][]byte
@@ -69,7 +71,8 @@ func TestC3_W11_ResendGetsFirstAnswerOverEveryStop(t *testing.T) {
 				if archived {
 					n.Archive(id, "archived")
 				}
-				n.Restart(stop(n))
+				stop(n)
+				n.Start()
 				for i := 39; i >= 8; i-- {
 					r := mustSend(t, n, id, sent[i])
 					if !r.Duplicate || r.OffsetUnknown || r.First != first[i].First || r.Time != first[i].Time {
@@ -96,21 +99,24 @@ func TestE24_EveryStartLeadsAnEpochOfItsOwn(t *testing.T) {
 	for _, mode := range []wal.Mode{wal.Commit, wal.Periodic} {
 		for name, stop := range stops {
 			t.Run(fmt.Sprintf("%s, %s", mode, name), func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{Mode: mode})
-				id := n.Create("logs/app")
-				var epoch meta.Epoch
-				for range 3 {
-					n.Append(id, "x")
-					row, err := n.Catalog.Shard(n.Context(), id)
-					if err != nil {
-						t.Fatal(err)
+				nodetest.Run(t, nodetest.Options{Flags: []string{fsync(mode)}}, func(t *testing.T, c *nodetest.Cluster) {
+					n := c.Nodes[0]
+					id := n.Create("logs/app")
+					var epoch meta.Epoch
+					for range 3 {
+						n.Append(id, "x")
+						row, err := n.Catalog.Shard(c.Context(), id)
+						if err != nil {
+							t.Fatal(err)
+						}
+						if _, boot := n.Broker.Identity(); row.Boot != boot || row.Epoch <= epoch {
+							t.Fatalf("row %+v is not a new epoch of boot %d", row, boot)
+						}
+						epoch = row.Epoch
+						stop(n)
+						n.Start()
 					}
-					if _, boot := n.Broker.Identity(); row.Boot != boot || row.Epoch <= epoch {
-						t.Fatalf("row %+v is not a new epoch of boot %d", row, boot)
-					}
-					epoch = row.Epoch
-					n.Restart(stop(n))
-				}
+				})
 			})
 		}
 	}
@@ -119,18 +125,18 @@ func TestE24_EveryStartLeadsAnEpochOfItsOwn(t *testing.T) {
 // A leader that dies between taking a batch and writing it: nothing was answered,
 // and the next start may not go on in the same epoch.
 func TestE24_KilledBetweenSendAndWrite(t *testing.T) {
-	disk := vfstest.NewMem(1)
-	faults := vfstest.NewFault(disk)
-	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: faults}})
+	var faults *vfstest.Fault
+	c := nodetest.Start(t, nodetest.Options{Tune: faultyDisk(&faults)})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	n.Append(id, "stored")
-	before, err := n.Catalog.Shard(n.Context(), id)
+	before, err := n.Catalog.Shard(c.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	release := faults.HoldSync(nil)
 	answered := make(chan error, 1)
-	err = n.Broker.Append(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "lost")},
+	err = n.Broker.Append(c.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "lost")},
 		func(_ broker.Result, err error) { answered <- err })
 	if err != nil {
 		t.Fatal(err)
@@ -140,16 +146,16 @@ func TestE24_KilledBetweenSendAndWrite(t *testing.T) {
 		t.Fatalf("answered before it was on disk: %v", err)
 	default:
 	}
-	left := disk.CrashClone(vfstest.CrashOptions{})
+	left := n.Disk.CrashClone(vfstest.CrashOptions{})
 	release()
 	n.Kill()
-	n.Restart(left)
+	n.StartOn(left)
 	want(t, n.Read(id, 0), "stored")
 	r := n.Append(id, "next")
 	if r.First != 1 {
 		t.Fatalf("first offset %d, want 1", r.First)
 	}
-	after, err := n.Catalog.Shard(n.Context(), id)
+	after, err := n.Catalog.Shard(c.Context(), id)
 	if err != nil || after.Epoch <= before.Epoch {
 		t.Fatalf("epoch %d after %d, %v", after.Epoch, before.Epoch, err)
 	}
@@ -157,15 +163,16 @@ func TestE24_KilledBetweenSendAndWrite(t *testing.T) {
 
 // Rows: D2, C2, B12
 func TestD2_PeriodicModeAfterAPowerCutGoesOnInTheNextLineage(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
+	c := nodetest.Start(t, nodetest.Options{Flags: []string{"--fsync=periodic"}})
+	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	n.Append(id, "a", "b")
 	n.Archive(id, "c")
 	before, _ := n.Broker.Identity()
-	disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepNone})
+	disk := n.Disk.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepNone})
 	n.Kill()
-	n.BootID = "another boot"
-	n.Restart(disk)
+	n.Flags = append(n.Flags, "--test-boot-id=another boot")
+	n.StartOn(disk)
 	if now, _ := n.Broker.Identity(); now == before {
 		t.Fatal("the machine went down in periodic mode, and the storage id was kept")
 	}
@@ -175,9 +182,10 @@ func TestD2_PeriodicModeAfterAPowerCutGoesOnInTheNextLineage(t *testing.T) {
 		t.Fatalf("append after the rotation: %+v", r)
 	}
 	n.Archive(id, "e")
-	n.Restart(stops["clean stop"](n))
+	stops["clean stop"](n)
+	n.Start()
 	want(t, n.Read(id, 0), "a", "b", "c", "d", "e")
-	row, err := n.Catalog.Shard(n.Context(), id)
+	row, err := n.Catalog.Shard(c.Context(), id)
 	if err != nil || row.Lineage.Counter() != 1 {
 		t.Fatalf("row %+v, %v: want the next lineage", row, err)
 	}

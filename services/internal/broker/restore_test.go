@@ -15,10 +15,12 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -31,12 +33,17 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 	run := func(t *testing.T, seed uint64, sameLineage bool) (wrong string) {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 10))
-			old := servicetest.Start(t, servicetest.Options{Purge: 3 * time.Second})
+			o := nodetest.Options{Flags: []string{segmentsOnly, shortGrace, "--sweep-interval=3s"}}
+			old := nodetest.StartNode(t, o)
+			restore := restored
+			if sameLineage {
+				restore = restoredInFirstLineage
+			}
 			kept, gone := old.Create("logs/kept"), old.Create("logs/gone")
 			var want []string
 			p := batch.Producer{ID: 3}
 			send := func(ctx context.Context, b *broker.Broker, value string) error {
-				_, err := servicetest.SendTo(ctx, b, kept, broker.Append{Batch: servicetest.Batch(p, value), Level: replica.Archive})
+				_, err := nodetest.SendTo(ctx, b, kept, broker.Append{Batch: nodetest.Batch(p, value), Level: replica.Archive})
 				return err
 			}
 			for i := range 3 + rnd.IntN(3) {
@@ -75,8 +82,7 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 			if onlyTrim {
 				<-hold.Arrived()
 			}
-			w := restored(t, old.Bucket, 2, sameLineage)
-			next := servicetest.Start(t, servicetest.Options{World: w, Purge: 3 * time.Second, ID: "b"})
+			next := restore(t, old.Cluster().Bucket, o)
 			row := state(t, next, kept)
 			before := next.Read(kept, startOf(t, next, kept))
 			if seed%2 == 0 { // it lands before the new one writes anything
@@ -95,11 +101,11 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 				next.Archive(kept, before[len(before)-1])
 				time.Sleep(time.Duration(rnd.IntN(60)) * time.Second)
 			}
-			last := servicetest.Start(t, servicetest.Options{World: restored(t, old.Bucket, 3, sameLineage), Purge: 3 * time.Second, ID: "c"})
-			for _, n := range []*servicetest.Node{next, last} {
+			last := restore(t, old.Cluster().Bucket, o)
+			for name, n := range map[string]*nodetest.Node{"the second cluster": next, "the third cluster": last} {
 				got, err := n.TryRead(t.Context(), kept, startOf(t, n, kept))
 				if err != nil || !slices.Equal(got, before) {
-					wrong = fmt.Sprintf("%s has %q, want %q, %v", n.ID, got, before, err)
+					wrong = fmt.Sprintf("%s has %q, want %q, %v", name, got, before, err)
 				}
 			}
 			if !all(before, want[1:]) {
@@ -126,19 +132,19 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 // operator says that it is gone for good.
 func TestT10_InheritedObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := servicetest.Start(t, servicetest.Options{})
+		old := nodetest.StartNode(t, nodetest.Options{Flags: []string{segmentsOnly}})
 		id := old.Create("logs/app")
 		old.Archive(id, "a")
 		old.Archive(id, "b")
 		old.Kill()
-		n := servicetest.Start(t, servicetest.Options{World: restored(t, old.Bucket, 2, false), Purge: time.Second, ID: "b"})
+		n := restored(t, old.Cluster().Bucket, nodetest.Options{Flags: []string{segmentsOnly, "--sweep-interval=1s", shortGrace}})
 		trim := func(to meta.Offset, value string) int {
 			if _, err := n.Broker.Trim(t.Context(), id, to); err != nil {
 				t.Fatal(err)
 			}
 			n.Archive(id, value)
 			time.Sleep(time.Minute)
-			return len(n.Keys("streams/"))
+			return len(n.Cluster().Keys("streams/"))
 		}
 		if left := trim(1, "c"); left != 3 {
 			t.Errorf("%d objects before an operator said anything", left)
@@ -147,7 +153,7 @@ func TestT10_InheritedObjects(t *testing.T) {
 			t.Fatal(err)
 		}
 		if left := trim(2, "d"); left != 2 {
-			t.Errorf("%d objects afterwards: %q", left, n.Keys("streams/"))
+			t.Errorf("%d objects afterwards: %q", left, n.Cluster().Keys("streams/"))
 		}
 		if got := n.Read(id, 2); !slices.Equal(got, []string{"c", "d"}) {
 			t.Errorf("%q", got)
@@ -159,12 +165,12 @@ func TestT10_InheritedObjects(t *testing.T) {
 // the stream.
 func TestRetentionGoesOnAfterARestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := servicetest.Start(t, servicetest.Options{})
-		age := brokertest.Size(24*time.Hour, 3*time.Hour)
+		old := nodetest.StartNode(t, nodetest.Options{})
+		age := nodetest.Sized(24*time.Hour, 3*time.Hour)
 		id := old.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: age})
 		old.Archive(id, "a")
 		old.Kill()
-		n := servicetest.Start(t, servicetest.Options{World: restored(t, old.Bucket, 2, false), Purge: time.Minute, Sleep: time.Hour, ID: "b"})
+		n := restored(t, old.Cluster().Bucket, nodetest.Options{})
 		start := func() meta.Offset {
 			row := state(t, n, id)
 			m, err := n.Store.Newest(t.Context(), id, row.Lineage, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
@@ -173,13 +179,36 @@ func TestRetentionGoesOnAfterARestore(t *testing.T) {
 			}
 			return m.StartOffset
 		}
-		if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil { // A bucket in memory has no clock.
-			t.Fatal(err)
-		}
+
 		time.Sleep(age - time.Hour)
 		if got := start(); got != 0 {
 			t.Errorf("it starts at %d too early", got)
 		}
 		brokertest.Await(t, 4*time.Hour, "the record to expire", func() bool { return start() == 1 })
 	})
+}
+
+// restoredInFirstLineage is [restored] with a mutation: it breaks the rule that each restore opens a new lineage.
+func restoredInFirstLineage(t *testing.T, b bucket.Bucket, o nodetest.Options) *nodetest.Node {
+	t.Helper()
+	o.Bucket = b
+	c, ctx := nodetest.New(t, o), t.Context()
+	// Each earlier cluster has left a claim, so their number gives an id that is new.
+	cluster := catalog.Cluster{ID: meta.ClusterID{byte(len(c.Keys("claims/")))}, Level: catalog.Level}
+	store, err := tiering.New(tiering.Options{Bucket: b, Cluster: cluster.ID})
+	c.Must(err)
+	defer func() { _ = store.Close() }()
+	claimed, err := store.Claim(ctx, tiering.ClaimOptions{Level: 1, Takeover: true})
+	c.Must(err)
+	time.Sleep(claimed.Wait)
+	cluster.Generation = claimed.Generation
+	found, err := planner.Read(ctx, store, planner.Options{Goal: planner.ToRestore, Lineage: meta.NewLineage(1, 0)})
+	c.Must(err)
+	defer found.Close()
+	_, err = catalog.Initialize(ctx, c.KV, cluster)
+	c.Must(err)
+	c.Must(found.Import(ctx, openCatalog(c)))
+	c.Must(found.Rewrite(ctx, store, nil))
+	c.Start()
+	return c.Nodes[0]
 }

@@ -7,26 +7,26 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
 // What a follower missed comes in one message, which is larger than a file of its log.
 func TestAFollowerWithSmallFilesCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{FileSize: 256 << 10})
+		c := trio(t, nodetest.Options{Tune: nodetest.SmallLog(64<<20, 256<<10)})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "first")
+		c.Nodes.Append(id, "first")
 		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		_, behind, other := roles(t, c, id)
 		cut(c, behind, true)
 		for range 40 {
-			c.Append(id, strings.Repeat("x", 8<<10))
+			c.Nodes.Append(id, strings.Repeat("x", 8<<10))
 		}
 		cut(c, behind, false)
 		cut(c, other, true)
-		if err := soon(c, id, "needs the one that was behind"); err != nil {
+		if err := soon(c.Nodes, id, "needs the one that was behind"); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -34,20 +34,20 @@ func TestAFollowerWithSmallFilesCatchesUp(t *testing.T) {
 
 func TestFollowersTakeABatchNearTheLimitOfTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Budget: 8 << 20, FileSize: 256 << 10})
+		c := trio(t, nodetest.Options{Tune: nodetest.SmallLog(8<<20, 256<<10)})
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "first")
+		c.Nodes.Append(id, "first")
 		value := strings.Repeat("x", int(c.Leader(id).Broker.Log().MaxReserve())-1024)
-		if err := soon(c, id, value); err != nil {
+		if err := soon(c.Nodes, id, value); err != nil {
 			t.Fatal(err)
 		}
-		c.Append(id, "last")
+		c.Nodes.Append(id, "last")
 	})
 }
 
 func TestSmallTailsAreArchivedSideBySide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Budget: 8 << 20, FileSize: 256 << 10})
+		n := nodetest.StartNode(t, nodetest.Options{Flags: []string{segmentsOnly}, Tune: nodetest.SmallLog(8<<20, 256<<10)})
 		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: ".seg"})
 		defer hold.Release()
 		n.Append(n.Create("logs/first"), "x")

@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // streamReads counts the reads of single streams.
@@ -28,8 +27,8 @@ func (s *streamReads) Get(ctx context.Context, key string) (catalog.KeyValue, bo
 
 func TestShardsThatWaitForTheirUploadDoNotPollTheirSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kv := &streamReads{KV: memkv.New(memkv.Options{})}
-		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Defaults: catalog.StreamConfig{SegmentAge: time.Hour}})
+		kv := &streamReads{}
+		n := nodetest.StartNode(t, nodetest.Options{Tune: intercept(kv, &kv.KV), Flags: []string{"--segment-age=1h"}})
 		populate(t, n, 10)
 		time.Sleep(3 * time.Minute) // The new namespace may count as a change.
 		kv.count.Store(0)

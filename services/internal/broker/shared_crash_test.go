@@ -10,8 +10,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // The broker crashes before each write to its disk, the catalog or the bucket. It then either starts
@@ -21,8 +21,11 @@ import (
 func TestS2_ACrashAtEachStepOfAPack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder(t)
-		options := brokertest.Slicing(servicetest.Options{World: r.world(), Budget: 2 << 20, FileSize: 256 << 10, SharedBelow: 4 << 10})
-		n := servicetest.Start(t, options)
+		options := brokertest.Slicing(nodetest.Options{
+			Flags: []string{"--shared-below=4KiB"},
+			Tune:  nodetest.SmallLog(2<<20, 256<<10),
+		})
+		n := r.start(options)
 		ids := brokertest.ManyStreams(n, 2, catalog.StreamConfig{})
 		values := []string{"slice", strings.Repeat("segment", 1000), "last slice"}
 		for _, id := range ids {
@@ -46,7 +49,7 @@ func TestS2_ACrashAtEachStepOfAPack(t *testing.T) {
 			if testing.Short() && i%4 != 0 {
 				continue
 			}
-			check := func(when string, n *servicetest.Node, id meta.ShardID) []string {
+			check := func(when string, n *nodetest.Node, id meta.ShardID) []string {
 				got := n.Read(id, 0)
 				if least := int(p.note.(int64)); len(got) < least || len(got) > len(values) || !slices.Equal(got, values[:len(got)]) {
 					t.Fatalf("%s after a crash before %q: %s has %d records, want the first %d or more", when, p.before, id, len(got), least)
@@ -54,8 +57,7 @@ func TestS2_ACrashAtEachStepOfAPack(t *testing.T) {
 				return got
 			}
 			inBucket := map[meta.ShardID]int{}
-			options.World = restored(t, copyBucket(t, p.bucket), 9, false)
-			lost := servicetest.Start(t, options)
+			lost := restored(t, nodetest.CloneBucket(t, p.bucket), options)
 			for _, id := range ids {
 				if _, err := lost.Catalog.Stream(t.Context(), id.Stream); err == nil || p.note.(int64) > 0 {
 					inBucket[id] = len(check("restored", lost, id))
@@ -63,8 +65,7 @@ func TestS2_ACrashAtEachStepOfAPack(t *testing.T) {
 			}
 			lost.Kill()
 
-			options.World = p.world()
-			again := servicetest.Start(t, options)
+			again := p.start(t, options)
 			for _, id := range ids {
 				got := check("restarted", again, id)
 				if len(got) < inBucket[id] {

@@ -4,17 +4,21 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+
+	"github.com/varve-io/varve/wal"
 )
 
-// firstSharedWalk is the first seed of the random walks in which small tails go into packs.
+// firstSharedWalk is the first seed of the random walks that mix slices and segments.
 const firstSharedWalk = 1_000_000
 
-// walkSharedBelow returns a walk's --shared-below. A low limit mixes slices and segments.
-func walkSharedBelow(seed uint64) int64 {
-	if seed < firstSharedWalk {
-		return 0
+// walkFlags returns the flags that every kind of walk has. By default, all records of a walk fit into
+// packs. A low --shared-below makes segments of some.
+func walkFlags(seed uint64, mode wal.Mode) []string {
+	flags := []string{fsync(mode)}
+	if seed >= firstSharedWalk {
+		flags = append(flags, "--shared-below="+[]string{"1KiB", "16KiB"}[seed/2%2])
 	}
-	return []int64{8 << 20, 16 << 10, 1 << 10}[seed/2%3]
+	return flags
 }
 
 // Rows: C1, C2, C3, S1, S2, S3

@@ -10,17 +10,18 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestAShortcutOutlivesHibernationButNotADelete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Sleep: time.Minute})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{"--hibernate-after=1m"}})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		var via broker.Shortcut
 		send := func() error {
-			_, err := n.Send(n.Context(), id, broker.Append{
-				Batch:     servicetest.Batch(batch.NoProducer(), "old"),
+			_, err := n.Send(c.Context(), id, broker.Append{
+				Batch:     nodetest.Batch(batch.NoProducer(), "old"),
 				Admission: broker.Admission{Via: &via},
 			})
 			return err
@@ -28,7 +29,7 @@ func TestAShortcutOutlivesHibernationButNotADelete(t *testing.T) {
 		if err := errors.Join(send(), send()); err != nil { // the second finds the shard led
 			t.Fatal(err)
 		}
-		if time.Sleep(10 * n.Sleep); n.Broker.Shards() != 0 {
+		if time.Sleep(10 * time.Minute); n.Broker.Shards() != 0 {
 			t.Fatal("the shard does not hibernate")
 		}
 		if err := errors.Join(send(), send()); err != nil {

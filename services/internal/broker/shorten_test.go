@@ -1,14 +1,14 @@
 package broker_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -19,7 +19,11 @@ import (
 func TestTheBacklogOfAnOutageIsCutIntoSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
-		n := servicetest.Start(t, servicetest.Options{FileSize: 4 << 20, Defaults: catalog.StreamConfig{SegmentBytes: size}})
+		c := nodetest.Start(t, nodetest.Options{
+			Flags: []string{fmt.Sprint("--segment-size=", size)},
+			Tune:  nodetest.SmallLog(64<<20, 4<<20),
+		})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Archive(id, "before") // the marks below continue one
 		n.Faults.Outage(bucket.ErrUnavailable)
@@ -28,7 +32,7 @@ func TestTheBacklogOfAnOutageIsCutIntoSegments(t *testing.T) {
 		want = append(want, "before")
 		for range 60 {
 			v := strings.Repeat("x", 100<<10)
-			if _, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(p, v)}); err != nil {
+			if _, err := n.Send(c.Context(), id, broker.Append{Batch: nodetest.Batch(p, v)}); err != nil {
 				t.Fatal(err)
 			}
 			want = append(want, v)
@@ -38,7 +42,7 @@ func TestTheBacklogOfAnOutageIsCutIntoSegments(t *testing.T) {
 		n.Archive(id, "after") // answered once all before it is in the bucket, too
 		want = append(want, "after")
 
-		d, err := n.Broker.Describe(n.Context(), id)
+		d, err := n.Broker.Describe(c.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +55,7 @@ func TestTheBacklogOfAnOutageIsCutIntoSegments(t *testing.T) {
 			}
 		}
 		n.Kill()
-		n.Restart(nil)
+		n.Start()
 		got := n.Read(id, 0)
 		if len(got) != len(want) {
 			t.Fatalf("%d records, want %d", len(got), len(want))
@@ -62,7 +66,7 @@ func TestTheBacklogOfAnOutageIsCutIntoSegments(t *testing.T) {
 			}
 		}
 		p.Sequence = 59
-		r, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(p, strings.Repeat("x", 100<<10))})
+		r, err := n.Send(c.Context(), id, broker.Append{Batch: nodetest.Batch(p, strings.Repeat("x", 100<<10))})
 		if err != nil || !r.Duplicate || r.First != 60 {
 			t.Fatalf("the last batch again: %+v, %v", r, err)
 		}

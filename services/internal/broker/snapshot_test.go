@@ -13,11 +13,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -27,14 +26,15 @@ import (
 // deleted; and goes with it.
 func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute, Sleep: hibernateAfter()})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, hibernateAfter}})
+		n := c.Nodes[0]
 		n.Create("logs/empty")
 		asleep := n.Create("logs/asleep")
 		n.Append(asleep, "z")
 		brokertest.AwaitHibernation(n, 4*time.Hour, asleep)
 		open, gone := n.Create("logs/open"), n.Create("logs/gone")
 		p := batch.Producer{ID: 5}
-		if _, err := n.Send(t.Context(), open, broker.Append{Batch: servicetest.Batch(p, "a", "b")}); err != nil {
+		if _, err := n.Send(t.Context(), open, broker.Append{Batch: nodetest.Batch(p, "a", "b")}); err != nil {
 			t.Fatal(err)
 		}
 		n.Append(gone, "x", "y")
@@ -42,7 +42,7 @@ func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 		if s.Streams != 4 || s.Shards != 4 || s.Missing != 0 {
 			t.Errorf("%+v", s)
 		}
-		before := n.Keys("streams/")
+		before := c.Keys("streams/")
 
 		n.Append(open, "c")
 		if _, err := n.Broker.Trim(t.Context(), open, 3); err != nil {
@@ -52,7 +52,7 @@ func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 		n.Delete(gone)
 		n.Delete(asleep)
 		time.Sleep(5 * time.Minute)
-		if now := n.Keys("streams/"); !all(now, before) {
+		if now := c.Keys("streams/"); !all(now, before) {
 			t.Fatalf("%q, of what it keeps %q", now, before)
 		}
 
@@ -61,7 +61,7 @@ func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := n.Send(t.Context(), again, broker.Append{Batch: servicetest.Batch(p, "a", "b")}); err != nil || !r.Duplicate {
+		if r, err := n.Send(t.Context(), again, broker.Append{Batch: nodetest.Batch(p, "a", "b")}); err != nil || !r.Duplicate {
 			t.Errorf("the producer's retry: %+v, %v", r, err)
 		}
 		n.Append(again, "C")
@@ -87,11 +87,11 @@ func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 		}
 		time.Sleep(10 * time.Minute)
 		for _, id := range []meta.ShardID{open, gone, asleep} {
-			if left := n.Keys("streams/" + id.Key()); len(left) > 0 {
+			if left := c.Keys("streams/" + id.Key()); len(left) > 0 {
 				t.Errorf("left: %q", left)
 			}
 		}
-		if rows, err := n.Catalog.Snapshots(t.Context()); err != nil || len(rows) != 0 || len(n.Keys("snapshots/")) != 0 {
+		if rows, err := n.Catalog.Snapshots(t.Context()); err != nil || len(rows) != 0 || len(c.Keys("snapshots/")) != 0 {
 			t.Errorf("%+v, %v", rows, err)
 		}
 		if got := n.Read(again, 0); !slices.Equal(got, []string{"a", "b", "C"}) {
@@ -107,7 +107,8 @@ func all(list, some []string) bool {
 // Rows: T4. Somebody's right to be forgotten goes before any snapshot.
 func TestT4_APurgeByNameTakesWhatSnapshotsKeep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace}})
+		n := c.Nodes[0]
 		id, other := n.Create("logs/a"), n.Create("logs/a/b")
 		n.Append(id, "x")
 		n.Append(other, "y")
@@ -115,14 +116,14 @@ func TestT4_APurgeByNameTakesWhatSnapshotsKeep(t *testing.T) {
 		n.Delete(id)
 		n.Delete(other)
 		time.Sleep(2 * time.Minute)
-		if len(n.Keys("streams/"+id.Key())) == 0 {
+		if len(c.Keys("streams/"+id.Key())) == 0 {
 			t.Fatal("the snapshot kept nothing")
 		}
 		if err := n.Broker.PurgeWhole(t.Context(), id.Stream); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Minute)
-		if left := n.Keys("streams/"); len(left) == 0 || !all(n.Keys("streams/"+other.Key()), left) {
+		if left := c.Keys("streams/"); len(left) == 0 || !all(c.Keys("streams/"+other.Key()), left) {
 			t.Errorf("left: %q", left)
 		}
 		if _, err := undelete(t, n, s, "logs/a", "logs/a", false); err == nil {
@@ -134,15 +135,14 @@ func TestT4_APurgeByNameTakesWhatSnapshotsKeep(t *testing.T) {
 // Rows: T4, B179. Deletes and trims race with a snapshot; its taker is killed now and then,
 // and the bucket fails: each snapshot that is listed can be read in full.
 func TestT4_SnapshotsAmongAllElse(t *testing.T) {
-	for seed := range brokertest.Size(12, 3) {
+	for seed := range nodetest.Sized(12, 3) {
 		synctest.Test(t, func(t *testing.T) {
-			c := servicetest.StartCluster(t, 3, servicetest.Options{Purge: 7 * time.Second, Sleep: time.Minute})
-			brokertest.AwaitBrokers(c)
+			c := nodetest.Start(t, nodetest.Options{Brokers: 3, Flags: []string{"--sweep-interval=7s", "--hibernate-after=1m"}})
 			n := c.Nodes[0]
 			var ids []meta.ShardID
 			for i := range 6 {
 				ids = append(ids, n.Create(fmt.Sprint("logs/", i)))
-				c.Append(ids[i], fmt.Sprint("first of ", i))
+				c.Nodes.Append(ids[i], fmt.Sprint("first of ", i))
 			}
 			time.Sleep(time.Duration(seed) * 10 * time.Second)
 			row, err := n.Broker.Snapshots().Take(t.Context(), false)
@@ -156,9 +156,9 @@ func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 			case 2:
 				c.Nodes[1].Faults.Inject(fault.Fault{Op: fault.Put, Times: 3, Before: bucket.ErrUnavailable})
 			}
-			up := c.Without()
+			up := c.Nodes.Without()
 			if n.Broker == nil {
-				up = c.Without(n)
+				up = c.Nodes.Without(n)
 			}
 			for i, id := range ids {
 				if i%2 == 0 {
@@ -171,12 +171,12 @@ func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 				}
 			}
 			time.Sleep(5 * time.Minute)
-			rows, err := up.Nodes[0].Catalog.Snapshots(t.Context())
+			rows, err := up[0].Catalog.Snapshots(t.Context())
 			if err != nil || len(rows) > 1 || len(rows) == 0 && seed%4 != 1 {
 				t.Fatalf("seed %d: %+v, %v", seed, rows, err)
 			}
 			if len(rows) == 0 {
-				if left := up.Nodes[0].Keys("snapshots/"); len(left) > 0 {
+				if left := c.Keys("snapshots/"); len(left) > 0 {
 					t.Errorf("seed %d: left %q", seed, left)
 				}
 				return
@@ -184,13 +184,13 @@ func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 			if rows[0].ID != row.ID || rows[0].State != catalog.SnapshotKept {
 				t.Fatalf("seed %d: %+v", seed, rows)
 			}
-			readable(t, up.Nodes[0], row.ID)
+			readable(t, up[0], row.ID)
 		})
 	}
 }
 
 // readable reads all that a snapshot has.
-func readable(t *testing.T, n *servicetest.Node, id meta.SnapshotID) {
+func readable(t *testing.T, n *nodetest.Node, id meta.SnapshotID) {
 	t.Helper()
 	snap, err := n.Store.LoadSnapshot(t.Context(), id)
 	if err != nil {
@@ -226,7 +226,7 @@ func readable(t *testing.T, n *servicetest.Node, id meta.SnapshotID) {
 // Rows: T4, B179. A stream is captured, then deleted, before there is a snapshot that names it.
 func TestT4_NothingGoesWhileASnapshotIsTaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Second})
+		n := nodetest.StartNode(t, nodetest.Options{Flags: []string{"--sweep-interval=1s"}})
 		id := n.Create("logs/app")
 		n.Append(id, "first of all")
 		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "snapshot.json", Times: 1})
@@ -265,8 +265,9 @@ func (k *awayKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Res
 func TestT4_TheCatalogIsAwayAtASnapshotsEnd(t *testing.T) {
 	for _, lands := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			kv := &awayKV{KV: memkv.New(memkv.Options{})}
-			n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Purge: time.Minute})
+			kv := &awayKV{}
+			c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace}, Tune: intercept(kv, &kv.KV)})
+			n := c.Nodes[0]
 			id, gone := n.Create("logs/app"), n.Create("logs/gone")
 			n.Append(id, "first of all")
 			n.Archive(gone, "x")
@@ -289,10 +290,10 @@ func TestT4_TheCatalogIsAwayAtASnapshotsEnd(t *testing.T) {
 			}
 			if lands {
 				readable(t, n, row.ID)
-			} else if left := n.Keys("snapshots/"); len(left) > 0 {
+			} else if left := c.Keys("snapshots/"); len(left) > 0 {
 				t.Errorf("left %q", left)
 			}
-			if left := n.Keys("streams/" + gone.Key()); len(left) > 0 {
+			if left := c.Keys("streams/" + gone.Key()); len(left) > 0 {
 				t.Errorf("removals are held up: %q", left)
 			}
 			take(t, n)
@@ -303,23 +304,25 @@ func TestT4_TheCatalogIsAwayAtASnapshotsEnd(t *testing.T) {
 // Rows: T4, B179. A shard without a quorum is kept as the bucket has it, not as it once slept.
 func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Purge: 10 * time.Second, Sleep: hibernateAfter()})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{
+			Brokers: 3,
+			Flags:   []string{"--sweep-interval=10s", hibernateAfter},
+		})
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
-		c.Append(id, "first of all")
+		c.Nodes.Append(id, "first of all")
 		brokertest.AwaitHibernation(n, 4*time.Hour, id)
 		slept, err := n.Catalog.Shard(t.Context(), id)
 		if err != nil || slept.State != catalog.ShardHibernating {
 			t.Fatalf("%+v, %v", slept, err)
 		}
 		for range 4 {
-			c.Archive(id, "more")
+			c.Nodes.Archive(id, "more")
 			time.Sleep(time.Minute)
 		}
 		leader := c.Leader(id)
-		n = c.Without(leader).Nodes[0]
-		for _, lost := range c.Without(n).Nodes {
+		n = c.Nodes.Without(leader)[0]
+		for _, lost := range c.Nodes.Without(n) {
 			lost.Kill()
 		}
 		time.Sleep(time.Minute)
@@ -341,7 +344,11 @@ func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 // at at once.
 func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute, Sleep: hibernateAfter(), Tiering: func(o *tiering.Options) { o.Grace = time.Minute }})
+		c := nodetest.Start(t, nodetest.Options{
+			Flags: []string{segmentsOnly, hibernateAfter},
+			Tune:  nodetest.TuneStore(func(o *tiering.Options) { o.Grace = time.Minute }),
+		})
+		n := c.Nodes[0]
 		var ids []meta.ShardID
 		for i := range 10 {
 			ids = append(ids, n.Create(fmt.Sprint("logs/", i)))
@@ -356,13 +363,13 @@ func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 		}
 		brokertest.AwaitHibernation(n, 4*time.Hour, ids...)
 		for i := range 10_001 {
-			if _, err := n.Bucket.Put(t.Context(), fmt.Sprintf("streams/%s/0-%d", ids[0].Key(), i), bucket.Bytes(nil), bucket.PutOptions{}); err != nil {
+			if _, err := c.Bucket.Put(t.Context(), fmt.Sprintf("streams/%s/0-%d", ids[0].Key(), i), bucket.Bytes(nil), bucket.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for _, key := range n.Keys("snapshots/" + damaged.ID.Key()) {
+		for _, key := range c.Keys("snapshots/" + damaged.ID.Key()) {
 			if strings.HasSuffix(key, ".part") {
-				if _, err := n.Bucket.Put(t.Context(), key, bucket.Bytes([]byte("rot")), bucket.PutOptions{}); err != nil {
+				if _, err := c.Bucket.Put(t.Context(), key, bucket.Bytes([]byte("rot")), bucket.PutOptions{}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -377,7 +384,7 @@ func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 			t.Errorf("%+v, %v", rows, err)
 		}
 		for _, id := range ids[1:] {
-			if left := n.Keys("streams/" + id.Key()); len(left) != 1 {
+			if left := c.Keys("streams/" + id.Key()); len(left) != 1 {
 				t.Errorf("%q", left)
 			}
 		}
@@ -387,7 +394,7 @@ func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 // Settings may be more than one part holds.
 func TestSnapshotOfManyNamespaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		n := nodetest.StartNode(t, nodetest.Options{})
 		const many = 300
 		for i := range many {
 			if _, err := n.Catalog.CreateNamespace(t.Context(), fmt.Sprint("tenant-", i), catalog.NamespaceConfig{}, strings.Repeat("x", 30_000)); err != nil {

@@ -14,18 +14,18 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // eventuallyAppends waits until appends to a stream go through again.
-func eventuallyAppends(n *servicetest.Node, id meta.ShardID, value string) {
-	n.T.Helper()
-	n.Eventually("room for an append", func() bool {
+func eventuallyAppends(n *nodetest.Node, id meta.ShardID, value string) {
+	n.Cluster().T.Helper()
+	n.Cluster().Eventually("room for an append", func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 		defer cancel()
-		_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), value)})
+		_, err := n.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), value)})
 		return err == nil
 	})
 }
@@ -33,7 +33,8 @@ func eventuallyAppends(n *servicetest.Node, id meta.ShardID, value string) {
 // Rows: W4, B62, B108, B115
 func TestW4_BucketOutLogFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, small(servicetest.World{}))
+		c := nodetest.Start(t, small())
+		n := c.Nodes[0]
 		hot, quiet := n.Create("logs/hot"), n.Create("logs/quiet")
 		n.Append(quiet, "quiet")
 		n.Faults.Outage(bucket.ErrUnavailable)
@@ -43,16 +44,16 @@ func TestW4_BucketOutLogFull(t *testing.T) {
 		}
 		// What is small and makes room, or says how things are, works still; also for a
 		// shard that was never used.
-		if _, err := n.Broker.Trim(n.Context(), hot, 5); err != nil {
+		if _, err := n.Broker.Trim(c.Context(), hot, 5); err != nil {
 			t.Fatalf("trim: %v", err)
 		}
-		if _, err := n.Broker.Fence(n.Context(), quiet, "token", false); err != nil {
+		if _, err := n.Broker.Fence(c.Context(), quiet, "token", false); err != nil {
 			t.Fatalf("fence: %v", err)
 		}
-		if e, err := n.Broker.CheckTail(n.Context(), hot); err != nil || int(e.Tail) != len(stored) || e.Start != 5 {
+		if e, err := n.Broker.CheckTail(c.Context(), hot); err != nil || int(e.Tail) != len(stored) || e.Start != 5 {
 			t.Fatalf("tail %+v, %v", e, err)
 		}
-		if _, err := n.Broker.Lead(n.Context(), n.Create("logs/unused")); err != nil {
+		if _, err := n.Broker.Lead(c.Context(), n.Create("logs/unused")); err != nil {
 			t.Fatalf("leading a new shard: %v", err)
 		}
 		want(t, n.Read(hot, 5), stored[5:]...)
@@ -72,14 +73,18 @@ func TestW4_FullLogIsArchivedAfterARestart(t *testing.T) {
 	for name, stop := range stops {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, small(servicetest.World{}))
+				n := nodetest.StartNode(t, small())
 				hot, quiet := n.Create("logs/hot"), n.Create("logs/quiet")
 				n.Append(quiet, "quiet")
 				n.Faults.Outage(bucket.ErrUnavailable)
 				stored := fill(n, hot)
-				disk := stop(n)
+				if name == "clean stop" {
+					isErr(t, n.Stop(), meta.ErrUnavailable) // It reports the records that it could not archive.
+				} else {
+					stop(n)
+				}
 				n.Faults.Outage(nil)
-				n.Restart(disk)
+				n.Start()
 				eventuallyAppends(n, quiet, "after")
 				want(t, n.Read(hot, 0), stored...)
 			})
@@ -91,7 +96,8 @@ func TestW4_FullLogIsArchivedAfterARestart(t *testing.T) {
 // takes the room of another's promise, and the broker lives.
 func TestW4_OpeningManyShardsOnAFullLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		c := nodetest.Start(t, nodetest.Options{Tune: nodetest.SmallLog(4<<20, 256<<10)})
+		n := c.Nodes[0]
 		hot := n.Create("logs/hot")
 		ids := make([]meta.ShardID, 100)
 		for i := range ids {
@@ -109,7 +115,7 @@ func TestW4_OpeningManyShardsOnAFullLog(t *testing.T) {
 		}
 		n.Faults.Outage(nil)
 		for _, id := range ids {
-			n.Eventually("a leader", func() bool { _, err := n.Broker.Lead(n.Context(), id); return err == nil })
+			c.Eventually("a leader", func() bool { _, err := n.Broker.Lead(c.Context(), id); return err == nil })
 		}
 		t.Logf("%d of %d had to wait", refused, len(ids))
 		n.Append(ids[0], "x")
@@ -120,12 +126,13 @@ func TestW4_OpeningManyShardsOnAFullLog(t *testing.T) {
 // Rows: B115, W4
 func TestB115_DeleteMakesRoomWithoutTheBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, small(servicetest.World{}))
+		c := nodetest.Start(t, small())
+		n := c.Nodes[0]
 		hot, quiet := n.Create("logs/hot"), n.Create("logs/quiet")
 		n.Append(quiet, "quiet")
 		n.Faults.Outage(bucket.ErrUnavailable)
 		fill(n, hot)
-		if _, err := n.Catalog.Delete(n.Context(), hot.Stream, 0); err != nil {
+		if _, err := n.Catalog.Delete(c.Context(), hot.Stream, 0); err != nil {
 			t.Fatal(err)
 		}
 		eventuallyAppends(n, quiet, "after")
@@ -136,14 +143,15 @@ func TestB115_DeleteMakesRoomWithoutTheBucket(t *testing.T) {
 // Rows: W4, B110
 func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 64 << 10, Budget: 4 << 20})
+		c := nodetest.Start(t, nodetest.Options{Tune: nodetest.SmallLog(4<<20, 64<<10)})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Append(id, "first")
-		disk := n.Disk()
+		disk := n.Disk
 		// The disk is exactly full, so that the log's ballast still makes space for a checkpoint.
 		synctest.Wait()
 		disk.SetCapacity(1 << 40)
-		free, err := disk.Free("data")
+		free, err := disk.Free(n.Data())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -153,7 +161,7 @@ func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 		for i := 0; ; i++ {
 			v := fmt.Sprintf("%d %s", i, strings.Repeat("x", 8<<10))
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v)})
+			_, err := n.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), v)})
 			cancel()
 			if err != nil {
 				isErr(t, err, meta.ErrExhausted)
@@ -164,7 +172,7 @@ func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 			}
 		}
 		synctest.Wait() // Copying forward uses the space for commands until its checkpoint is written.
-		if _, err := n.Broker.Trim(n.Context(), id, 1); err != nil {
+		if _, err := n.Broker.Trim(c.Context(), id, 1); err != nil {
 			t.Fatalf("trim: %v", err)
 		}
 		if err := n.Broker.Err(); err != nil {
@@ -180,15 +188,14 @@ func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 // Rows: W13, E3, B13, B15
 func TestW13_FailedSyncStopsTheBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfstest.NewMem(1)
-		faults := vfstest.NewFault(disk)
-		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: faults}})
+		var faults *vfstest.Fault
+		n := nodetest.StartNode(t, nodetest.Options{Tune: faultyDisk(&faults)})
 		id, idle := n.Create("logs/app"), n.Create("logs/idle")
 		n.Append(id, "stored")
 		n.Append(idle, "stored")
 		synctest.Wait() // the next sync is the doubtful append's
 		faults.Fail(vfstest.Rule{Kind: vfstest.OpSync, Match: func(o vfstest.Op) bool { return strings.Contains(o.Path, "/wal/") }})
-		_, err := send(n, id, servicetest.Batch(batch.NoProducer(), "doubtful"))
+		_, err := send(n, id, nodetest.Batch(batch.NoProducer(), "doubtful"))
 		var failure *broker.Failure
 		if !errors.As(err, &failure) || !failure.Unknown {
 			t.Fatalf("append over a failed sync: %v, want an unknown outcome", err)
@@ -196,7 +203,7 @@ func TestW13_FailedSyncStopsTheBroker(t *testing.T) {
 		// Nothing is acknowledged any more, on any shard, whatever the disk does now.
 		for range 3 {
 			for _, id := range []meta.ShardID{id, idle} {
-				if _, err := send(n, id, servicetest.Batch(batch.NoProducer(), "never")); err == nil {
+				if _, err := send(n, id, nodetest.Batch(batch.NoProducer(), "never")); err == nil {
 					t.Fatal("acknowledged after a failed sync")
 				}
 			}
@@ -206,9 +213,9 @@ func TestW13_FailedSyncStopsTheBroker(t *testing.T) {
 		if code := run.ExitCode(err); code != run.ExitStorage {
 			t.Fatalf("exit code %d", code)
 		}
-		left := disk.CrashClone(vfstest.CrashOptions{})
+		left := n.Disk.CrashClone(vfstest.CrashOptions{})
 		n.Kill()
-		n.Restart(left)
+		n.StartOn(left)
 		got := n.Read(id, 0)
 		if len(got) < 1 || len(got) > 2 || got[0] != "stored" || len(got) == 2 && got[1] != "doubtful" {
 			t.Fatalf("read %q", got)
@@ -226,7 +233,7 @@ func TestW13_FailedSyncStopsTheBroker(t *testing.T) {
 // Rows: B62, T6
 func TestB62_ManyStreamsOverAFlakyBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		n := nodetest.StartNode(t, nodetest.Options{Tune: nodetest.SmallLog(4<<20, 256<<10)})
 		const streams, batches = 10, 60
 		ids := make([]meta.ShardID, streams)
 		for i := range ids {
@@ -255,8 +262,8 @@ func TestB62_ManyStreamsOverAFlakyBucket(t *testing.T) {
 				for j := range batches {
 					v := fmt.Sprintf("%d %d %s", i, j, strings.Repeat("y", 8<<10))
 					for {
-						ctx, cancel := context.WithTimeout(context.Background(), servicetest.Patience)
-						_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v)})
+						ctx, cancel := context.WithTimeout(context.Background(), nodetest.Patience)
+						_, err := n.Send(ctx, id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), v)})
 						cancel()
 						if err == nil {
 							break

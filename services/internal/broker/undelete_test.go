@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -19,7 +19,8 @@ import (
 // snapshot that something is copied out of is not deleted by itself.
 func TestT4_ACopyThatCantBeMade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute})
+		c := nodetest.Start(t, nodetest.Options{})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Archive(id, "old")
 		first, err := n.Broker.Snapshots().Take(t.Context(), true)
@@ -27,7 +28,7 @@ func TestT4_ACopyThatCantBeMade(t *testing.T) {
 			t.Fatal(err)
 		}
 		brokertest.AwaitSnapshots(n, time.Minute, 1)
-		kept := n.Keys("manifests/" + id.Key())
+		kept := c.Keys("manifests/" + id.Key())
 		if again, err := undelete(t, n, first, "logs/app", "logs/again", false); err != nil || !slices.Equal(n.Read(again, 0), []string{"old"}) {
 			t.Fatal(err)
 		}
@@ -37,7 +38,7 @@ func TestT4_ACopyThatCantBeMade(t *testing.T) {
 		}
 
 		n.Archive(id, "new")
-		if err := n.Bucket.Delete(t.Context(), kept); err != nil {
+		if err := c.Bucket.Delete(t.Context(), kept); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := undelete(t, n, first, "logs/app", "logs/app", true); err == nil {
@@ -59,12 +60,13 @@ func TestT4_ACopyThatCantBeMade(t *testing.T) {
 // does not know; and it goes on.
 func TestT4_ACopyIsTakenUpAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		c := nodetest.Start(t, nodetest.Options{})
+		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Archive(id, "a", "b")
 		s := take(t, n)
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "manifests/logs/copy", After: errors.New("it ends here")})
-		if _, err := undelete(t, n, s, "logs/app", "logs/copy", false); err == nil || len(n.Keys("manifests/logs/copy/")) == 0 {
+		if _, err := undelete(t, n, s, "logs/app", "logs/copy", false); err == nil || len(c.Keys("manifests/logs/copy/")) == 0 {
 			t.Fatalf("it was not interrupted behind its manifest: %v", err)
 		}
 		copied, err := undelete(t, n, s, "logs/app", "logs/copy", false)
@@ -78,7 +80,8 @@ func TestT4_ACopyIsTakenUpAgain(t *testing.T) {
 // restore from it would take the others for empty.
 func TestT4_ACopyIsWholeOrNotThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		c := nodetest.Start(t, nodetest.Options{})
+		n := c.Nodes[0]
 		n.Create("logs/other")
 		name := meta.StreamName{Namespace: "logs", Name: "app"}
 		row, _, err := n.Catalog.Create(t.Context(), catalog.CreateStream{Name: name, Shards: 2})
@@ -89,8 +92,8 @@ func TestT4_ACopyIsWholeOrNotThere(t *testing.T) {
 		n.Archive(row.Shard(1), "b")
 		s := take(t, n)
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/logs/copy", Skip: 1, Before: errors.New("it ends here")})
-		if _, err := undelete(t, n, s, "logs/app", "logs/copy", false); err == nil || len(n.Keys("streams/logs/copy/")) != 1 || len(n.Keys("manifests/logs/copy/")) > 0 {
-			t.Fatalf("it was not interrupted between two shards: %q, %v", n.Keys("manifests/logs/copy/"), err)
+		if _, err := undelete(t, n, s, "logs/app", "logs/copy", false); err == nil || len(c.Keys("streams/logs/copy/")) != 1 || len(c.Keys("manifests/logs/copy/")) > 0 {
+			t.Fatalf("it was not interrupted between two shards: %q, %v", c.Keys("manifests/logs/copy/"), err)
 		}
 		copied, err := undelete(t, n, s, "logs/app", "logs/copy", false)
 		other := copied
@@ -105,12 +108,11 @@ func TestT4_ACopyIsWholeOrNotThere(t *testing.T) {
 // purged, before all of the copy is there: nothing stays.
 func TestT4_ACopyIsDeletedUnderWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 2, servicetest.Options{})
-		brokertest.AwaitBrokers(c)
+		c := nodetest.Start(t, nodetest.Options{Brokers: 2})
 		a, b := c.Nodes[0], c.Nodes[1]
 		id := a.Create("logs/app")
-		c.Archive(id, "first of all")
-		c.Archive(id, "more")
+		c.Nodes.Archive(id, "first of all")
+		c.Nodes.Archive(id, "more")
 		s := take(t, a)
 		hold := b.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/logs/copy", Times: 1})
 		as := meta.StreamName{Namespace: "logs", Name: "copy"}
@@ -121,13 +123,13 @@ func TestT4_ACopyIsDeletedUnderWay(t *testing.T) {
 		if _, _, err := a.Broker.Delete(t.Context(), as, 0); err != nil {
 			t.Fatal(err)
 		}
-		a.Eventually("the purge", func() bool {
+		c.Eventually("the purge", func() bool {
 			left, err := a.Catalog.Purges(t.Context(), catalog.Purge{}, 0)
 			return err == nil && len(left) == 0
 		})
 		hold.Release()
 		time.Sleep(time.Minute)
-		if left := slices.Concat(a.Keys("streams/logs/copy/"), a.Keys("manifests/logs/copy/")); len(left) > 0 {
+		if left := slices.Concat(c.Keys("streams/logs/copy/"), c.Keys("manifests/logs/copy/")); len(left) > 0 {
 			t.Errorf("left: %q", left)
 		}
 	})

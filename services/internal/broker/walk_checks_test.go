@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -156,7 +156,7 @@ func (w *walk) progress(ctx context.Context, k *known) error {
 	k.token, k.strict, k.fencing = "", false, false
 	s := k.batch(w, 9)
 	s.doubt = true
-	s.append = broker.Append{Level: replica.Archive, Batch: servicetest.Batch(batch.NoProducer(), s.values...)}
+	s.append = broker.Append{Level: replica.Archive, Batch: nodetest.Batch(batch.NoProducer(), s.values...)}
 	floor := k.floor
 	w.mu.Unlock()
 	for {
@@ -164,7 +164,7 @@ func (w *walk) progress(ctx context.Context, k *known) error {
 		a := s.append
 		a.Batch = append([]byte(nil), a.Batch...)
 		s.tries++
-		r, err := servicetest.SendTo(try, w.n.Broker, k.id, a)
+		r, err := nodetest.SendTo(try, w.n.Broker, k.id, a)
 		cancel()
 		if err == nil {
 			w.mu.Lock()
@@ -229,14 +229,12 @@ func (w *walk) purged() {
 			}
 		}
 		end := m.NextOffset
-		if w.n.SharedBelow > 0 { // Slices may follow the manifest.
-			entries, err := w.n.Store.Slices(ctx, m.Shard)
-			if err != nil {
-				w.t.Errorf("the slices of %s: %v", m.Shard, err)
-			}
-			for _, e := range entries {
-				end = max(end, e.NextOffset)
-			}
+		entries, err := w.n.Store.Slices(ctx, m.Shard) // Slices may follow the manifest.
+		if err != nil {
+			w.t.Errorf("the slices of %s: %v", m.Shard, err)
+		}
+		for _, e := range entries {
+			end = max(end, e.NextOffset)
 		}
 		for _, k := range w.sorted() {
 			for _, s := range k.all {

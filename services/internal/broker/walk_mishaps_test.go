@@ -59,7 +59,7 @@ func (w *walk) mishap() {
 		time.AfterFunc(time.Duration(w.r.IntN(20000))*time.Millisecond, w.fs.HoldSync(nil))
 	case 13:
 		w.note("little room on the disk")
-		free, _ := w.disk.Free("data")
+		free, _ := w.disk.Free(w.n.Data())
 		if free > 1<<39 {
 			w.disk.SetCapacity(int64(w.used()) + int64(w.r.IntN(1<<20)))
 		} else {
@@ -71,7 +71,7 @@ func (w *walk) mishap() {
 // used is what the disk holds.
 func (w *walk) used() (n uint64) {
 	w.disk.SetCapacity(1 << 40)
-	free, err := w.disk.Free("data")
+	free, err := w.disk.Free(w.n.Data())
 	if err != nil {
 		w.t.Error(err)
 	}
@@ -111,32 +111,30 @@ func (w *walk) restart() {
 	}
 	how := w.r.IntN(5)
 	w.set(&w.ending, true)
-	switch how {
-	case 0:
-		if err := w.n.Stop(); err != nil && !poisoned {
+	if w.n.Exited() && !poisoned {
+		w.t.Errorf("the broker ended: %v", w.n.Wait())
+	} else if how == 0 {
+		// Other faults may keep the broker from archiving, which it then reports.
+		if err := w.n.Stop(); err != nil && !poisoned && !errors.Is(err, meta.ErrUnavailable) {
 			w.t.Errorf("stop: %v", err)
 		}
-	default:
-		w.n.Kill()
 	}
-	if err := w.n.Err; err != nil && !errors.Is(err, context.Canceled) && !poisoned {
-		w.t.Errorf("the broker ended: %v", err)
-	}
+	w.n.Kill()
 	w.ops.Wait()
 	w.set(&w.ending, false)
 	w.leave(how, &machine)
 	w.note("restart %d (0: stop, 1, 2: kill, 3, 4: machine), poisoned %v", how, poisoned)
 	w.n.Faults.Clear()
 	w.set(&w.spoilt, false)
-	cut := w.n.Mode == wal.Periodic && (machine || poisoned)
+	cut := w.mode == wal.Periodic && (machine || poisoned)
 	w.whileDown()
 	for try := range 40 {
 		half := w.r.IntN(3) == 0 && try < 3
 		if half { // it fails on the way, or soon after
 			w.fs.Fail(vfstest.Rule{Match: func(o vfstest.Op) bool { return o.Kind.Changes() }, Nth: 1 + w.r.IntN(60), Count: -1})
-			cut = cut || w.n.Mode == wal.Periodic
+			cut = cut || w.mode == wal.Periodic
 		}
-		err := w.n.Open()
+		err := w.n.TryStart()
 		if err == nil && !half {
 			break
 		}
@@ -152,7 +150,7 @@ func (w *walk) restart() {
 			w.disk.SetCapacity(0)
 		}
 		w.leave(1+w.r.IntN(4), &machine)
-		cut = cut || w.n.Mode == wal.Periodic && machine
+		cut = cut || w.mode == wal.Periodic && machine
 	}
 	w.fs.Heal()
 	w.set(&w.sick, false)
@@ -187,11 +185,11 @@ func (w *walk) whileDown() {
 	}
 	ctx := context.Background()
 	k.life = maybe
-	if _, err := w.n.Catalog.Delete(ctx, k.id.Stream, k.id.Incarnation); err != nil {
+	if _, err := w.catalog.Delete(ctx, k.id.Stream, k.id.Incarnation); err != nil {
 		return
 	}
 	k.life = deleted
-	if row, _, err := w.n.Catalog.Create(ctx, catalog.CreateStream{Name: k.id.Stream}); err == nil {
+	if row, _, err := w.catalog.Create(ctx, catalog.CreateStream{Name: k.id.Stream}); err == nil {
 		w.shards[row.Shard(0)] = newKnown(row.Shard(0))
 	}
 }
@@ -206,12 +204,11 @@ func (w *walk) wipe() {
 	w.note("wipe")
 	w.disk = vfstest.NewMem(w.r.Uint64())
 	w.fs = vfstest.NewFault(w.disk)
-	w.n.FS = w.fs
 	w.n.Faults.Clear()
 	w.set(&w.spoilt, false)
 	w.set(&w.troubled, true)
 	w.drain()
-	if err := w.n.Open(); err != nil {
+	if err := w.n.TryStart(); err != nil {
 		w.t.Fatalf("start with an empty directory: %v", err)
 	}
 	w.mu.Lock()
@@ -262,10 +259,9 @@ func (w *walk) leave(how int, machine *bool) {
 		keeps := []vfstest.Keep{vfstest.KeepNone, vfstest.KeepAll, vfstest.KeepSectors, vfstest.KeepBytes, vfstest.KeepLast, vfstest.KeepPrefix}
 		w.disk = w.disk.CrashClone(vfstest.CrashOptions{Data: keeps[w.r.IntN(6)], Names: keeps[w.r.IntN(6)], Prefix: int64(w.r.IntN(50000))})
 		w.boots++
-		w.n.BootID = fmt.Sprint("boot-", w.boots)
+		w.n.Flags = append(w.n.Flags, fmt.Sprint("--test-boot-id=boot-", w.boots))
 	} else if how > 0 {
 		w.disk = w.disk.KillClone()
 	}
 	w.fs = vfstest.NewFault(w.disk)
-	w.n.FS = w.fs
 }

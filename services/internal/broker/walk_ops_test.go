@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // start runs one client's request; its time is chosen at random.
@@ -91,7 +91,7 @@ func (w *walk) opAppend(k *known) {
 			} else {
 				s = k.batch(w, client)
 				s.producer = st
-				s.append = broker.Append{Level: w.level(), Batch: servicetest.Batch(st.p, s.values...)}
+				s.append = broker.Append{Level: w.level(), Batch: nodetest.Batch(st.p, s.values...)}
 				st.p.Sequence = batch.NextSequence(st.p.Sequence, len(s.values))
 				w.condition(k, s)
 				st.last = s
@@ -100,7 +100,7 @@ func (w *walk) opAppend(k *known) {
 		st.busy = true
 	default:
 		s = k.batch(w, client)
-		s.append = broker.Append{Level: w.level(), Batch: servicetest.Batch(batch.NoProducer(), s.values...)}
+		s.append = broker.Append{Level: w.level(), Batch: nodetest.Batch(batch.NoProducer(), s.values...)}
 		if kind == 9 {
 			s.append.Level = []replica.Level{replica.None, replica.Leader}[w.r.IntN(2)]
 		} else {
@@ -115,7 +115,7 @@ func (w *walk) opAppend(k *known) {
 	a := s.append
 	a.Batch = slices.Clone(a.Batch)
 	w.start(func(ctx context.Context, b *broker.Broker) {
-		r, err := servicetest.SendTo(ctx, b, k.id, a)
+		r, err := nodetest.SendTo(ctx, b, k.id, a)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if st != nil {
@@ -188,9 +188,9 @@ func (w *walk) condition(k *known, s *sent) {
 // opUnknownProducer sends a sequence above 0 of a producer that nobody knows.
 func (w *walk) opUnknownProducer(k *known) {
 	w.stamp++
-	b := servicetest.Batch(batch.Producer{ID: int64(w.stamp), Sequence: 5}, "never")
+	b := nodetest.Batch(batch.Producer{ID: int64(w.stamp), Sequence: 5}, "never")
 	w.start(func(ctx context.Context, br *broker.Broker) {
-		_, err := servicetest.SendTo(ctx, br, k.id, broker.Append{Batch: b})
+		_, err := nodetest.SendTo(ctx, br, k.id, broker.Append{Batch: b})
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		var failure *broker.Failure

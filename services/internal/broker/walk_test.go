@@ -14,9 +14,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
-	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
@@ -27,12 +26,14 @@ var walkCodec batch.Codec
 // walk is a random walk over a whole node: clients, mishaps and restarts.
 type walk struct {
 	t               *testing.T
-	n               *servicetest.Node
+	n               *nodetest.Node
 	r               *rand.Rand // of the walk's own goroutine
 	disk            *vfstest.Mem
 	fs              *vfstest.Fault
 	kv              *memkv.Store
 	store           *mem.Bucket
+	catalog         *catalog.Catalog // for changes while the broker is down
+	mode            wal.Mode
 	ops             sync.WaitGroup
 	boots           int
 	big             int // one in so many records is big
@@ -68,18 +69,24 @@ func newWalk(t *testing.T, seed uint64) *walk {
 	}
 	w.big = 1 + w.r.IntN(20)
 	w.fs = vfstest.NewFault(w.disk)
-	o := servicetest.Options{
-		World: servicetest.World{FS: w.fs, KV: w.kv, Bucket: w.store}, BootID: "boot-0",
-		FileSize: 256 << 10, Budget: int64(6+w.r.IntN(8)) * 256 << 10,
-		Purge:    time.Duration(1+w.r.IntN(60)) * time.Second,
-		Defaults: catalog.StreamConfig{SegmentBytes: 1 << 20, SegmentAge: time.Duration(1+w.r.IntN(60)) * time.Second},
-		Tiering:  func(o *tiering.Options) { o.FetchFor, o.RetryMax = 2*time.Second, 2*time.Second },
-	}
+	o := nodetest.Options{
+		KV:     w.kv,
+		Bucket: w.store,
+		Flags: []string{
+			"--auto-create",
+			"--segment-size=1MiB",
+			fmt.Sprint("--sweep-interval=", time.Duration(1+w.r.IntN(60))*time.Second),
+			fmt.Sprint("--segment-age=", time.Duration(1+w.r.IntN(60))*time.Second),
+		},
+	}.With(
+		nodetest.SmallLog(int64(6+w.r.IntN(8))*256<<10, 256<<10),
+		func(_ *nodetest.Node, o *node.Options) { o.FS = w.fs },
+	)
 	if seed%2 == 1 {
-		o.Mode = wal.Periodic
+		w.mode = wal.Periodic
 	}
-	o.SharedBelow = walkSharedBelow(seed)
-	w.n = servicetest.Start(t, o)
+	w.n = nodetest.StartNode(t, o.WithFlags(walkFlags(seed, w.mode)...))
+	w.catalog = openCatalog(w.n.Cluster())
 	return w
 }
 
@@ -194,7 +201,7 @@ func walkNode(t *testing.T, seed uint64, steps int) {
 // log in periodic mode between the two; goroutines decide whether just there.
 // Rows: D2, D13
 func TestD2_AnEmptyCopyIsNoStranger(t *testing.T) {
-	for i := range brokertest.Size(8, 2) {
+	for i := range nodetest.Sized(8, 2) {
 		t.Run(fmt.Sprint("try ", i), func(t *testing.T) { walkNode(t, 9101, 60) })
 	}
 }

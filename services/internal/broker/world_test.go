@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
@@ -38,7 +38,7 @@ type picture struct {
 	note   any
 	disk   *vfstest.Mem
 	kv     memkv.Backup
-	bucket *mem.Bucket
+	bucket bucket.Bucket
 }
 
 func newRecorder(t *testing.T) *recorder {
@@ -56,8 +56,13 @@ func newRecorder(t *testing.T) *recorder {
 	return r
 }
 
-func (r *recorder) world() servicetest.World {
-	return servicetest.World{FS: r.fs, KV: gatedKV{r.kv, r}, Bucket: gatedBucket{r.store, r}}
+// start runs a broker whose changes are recorded.
+func (r *recorder) start(o nodetest.Options) *nodetest.Node {
+	r.t.Helper()
+	o.KV = r.kv
+	o.Bucket = gatedBucket{r.store, r}
+	gated := nodetest.WrapCatalog(func(_ *nodetest.Node, kv catalog.KV) catalog.KV { return gatedKV{kv, r} })
+	return nodetest.StartNode(r.t, o.With(nodetest.OnDisk(r.fs), gated))
 }
 
 // record switches the taking of pictures on or off.
@@ -91,7 +96,7 @@ func (r *recorder) take(what string) {
 	if !r.keep {
 		disk = r.disk.CrashClone(vfstest.CrashOptions{})
 	}
-	p := picture{before: what, disk: disk, kv: r.kv.Backup(), bucket: copyBucket(r.t, r.store)}
+	p := picture{before: what, disk: disk, kv: r.kv.Backup(), bucket: nodetest.CloneBucket(r.t, r.store)}
 	if r.note != nil {
 		p.note = r.note()
 	}
@@ -109,11 +114,26 @@ func (r *recorder) pictures() []picture {
 	return r.all
 }
 
-// world is what the picture shows, ready to be started.
-func (p *picture) world() servicetest.World {
-	kv := memkv.New(memkv.Options{})
-	kv.Rewind(p.kv)
-	return servicetest.World{FS: p.disk, KV: kv, Bucket: p.bucket}
+// start runs a broker on what the picture shows. It changes the picture's disk and bucket.
+func (p picture) start(t *testing.T, o nodetest.Options) *nodetest.Node {
+	t.Helper()
+	o.KV = memkv.New(memkv.Options{})
+	o.KV.Rewind(p.kv)
+	expireLeases(t, o.KV)
+	o.Bucket = p.bucket
+	n := nodetest.New(t, o).Nodes[0]
+	n.SetDisk(p.disk)
+	if err := n.TryStart(); err != nil {
+		t.Fatalf("start after a crash before %s: %v", p.before, err)
+	}
+	return n
+}
+
+// withoutDisk returns the picture with an empty disk and a copy of the bucket.
+func (p picture) withoutDisk(t *testing.T) picture {
+	p.disk = vfstest.NewMem(3)
+	p.bucket = nodetest.CloneBucket(t, p.bucket)
+	return p
 }
 
 type gatedKV struct {
@@ -158,4 +178,22 @@ func (h *hookedKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool,
 	kv, found, at, err := h.KV.Get(ctx, key)
 	h.after(key)
 	return kv, found, at, err
+}
+
+// expireLeases removes the registration and the other leased rows of the process that has crashed.
+func expireLeases(t *testing.T, kv *memkv.Store) {
+	t.Helper()
+	rows, err := kv.Range(t.Context(), catalog.RangeRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var expiry catalog.Transaction
+	for _, row := range rows.Items {
+		if row.Lease != 0 {
+			expiry.Then = append(expiry.Then, catalog.Op{Key: row.Key, Delete: true})
+		}
+	}
+	if _, err := kv.Commit(t.Context(), expiry); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -27,9 +27,6 @@ func Compacting() nodetest.Options {
 	return nodetest.Options{Flags: []string{"--shared-below=4KiB", "--sweep-interval=10s", "--segment-age=10s"}}
 }
 
-// Size returns full, or short when the tests run with -short.
-func Size[T any](full, short T) T { return nodetest.Sized(full, short) }
-
 // Mutated switches off safety rules of the brokers, so that a test can show that it notices.
 func Mutated(twins broker.Twins) nodetest.Tune {
 	return nodetest.TuneBroker(func(o *broker.Options) { o.Twins = twins })

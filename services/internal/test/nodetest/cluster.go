@@ -62,6 +62,7 @@ type Cluster struct {
 	opts      Options
 	dir       string
 	network   *memnet.Network
+	cuts      cutLinks
 	paused    map[job.Name]bool
 	traffic   trafficMeter
 	requests  atomic.Int64 // Those to the bucket that are in flight.

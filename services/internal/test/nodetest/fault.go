@@ -9,7 +9,43 @@ import (
 )
 
 // Cut holds back what one broker sends to another until heal is called.
-func (c *Cluster) Cut(from, to *Node) (heal func()) { return c.network.Cut(from.host, to.host) }
+func (c *Cluster) Cut(from, to *Node) (heal func()) {
+	heal = c.network.Cut(from.host, to.host)
+	c.cuts.add(from, to, heal)
+	return heal
+}
+
+// Heal ends every cut between two brokers, in both directions.
+func (c *Cluster) Heal(a, b *Node) {
+	c.cuts.heal(a, b)
+	c.cuts.heal(b, a)
+}
+
+// cutLinks remembers how to end the cuts of each link. The zero value is empty.
+type cutLinks struct {
+	mu    sync.Mutex
+	heals map[[2]*Node][]func()
+}
+
+func (l *cutLinks) add(from, to *Node, heal func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.heals == nil {
+		l.heals = map[[2]*Node][]func(){}
+	}
+	link := [2]*Node{from, to}
+	l.heals[link] = append(l.heals[link], heal)
+}
+
+func (l *cutLinks) heal(from, to *Node) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	link := [2]*Node{from, to}
+	for _, heal := range l.heals[link] {
+		heal()
+	}
+	delete(l.heals, link)
+}
 
 // Delay makes every message on the network, and every sync of a log, take some time. Without that, a
 // request is replicated in one instant, and few others overlap it.
