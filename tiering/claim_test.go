@@ -13,9 +13,13 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
-func claimant(t *testing.T, b bucket.Bucket, id byte) *Store {
+func claimant(t *testing.T, b bucket.Bucket, id byte, tune ...func(*Options)) *Store {
 	t.Helper()
-	s, err := New(Options{Bucket: b, Cluster: meta.ClusterID{id}, RetryMax: time.Millisecond})
+	o := Options{Bucket: b, Cluster: meta.ClusterID{id}, RetryMax: time.Millisecond}
+	for _, f := range tune {
+		f(&o)
+	}
+	s, err := New(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,8 +54,7 @@ func TestClaimAndRestart(t *testing.T) {
 func TestTakeover(t *testing.T) {
 	b := fault.New(mem.New("c"))
 	lost := 0
-	old := claimant(t, b, 1)
-	old.opt.Events.ClaimLost = func(error) { lost++ }
+	old := claimant(t, b, 1, func(o *Options) { o.Events.ClaimLost = func(error) { lost++ } })
 	if _, err := old.Ownership().Claim(t.Context(), ClaimOptions{}); err != nil {
 		t.Fatal(err)
 	}
