@@ -117,7 +117,7 @@ func (c oldCluster) wantUpgraded() {
 	if len(kept) != 1 {
 		c.T.Fatalf("%d snapshots are kept, want 1", len(kept))
 	}
-	snapshot, err := c.Any().Store.LoadSnapshot(c.Context(), kept[0].ID)
+	snapshot, err := c.Any().Store.Snapshots().Load(c.Context(), kept[0].ID)
 	c.Must(err)
 	if len(snapshot.Features) != features || len(snapshot.Missing) > 0 {
 		c.T.Errorf("the snapshot has %d features and misses %v, want %d features and all shards", len(snapshot.Features), snapshot.Missing, features)
