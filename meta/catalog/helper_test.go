@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -51,7 +52,7 @@ func baselineFeatures() []string {
 }
 
 // setUp initializes a store and opens its catalog, with namespace "logs" in it.
-func setUp(t *testing.T, kv catalog.KV, opt catalog.Options) *catalog.Catalog {
+func setUp(t *testing.T, kv kvstore.KV, opt catalog.Options) *catalog.Catalog {
 	t.Helper()
 	if _, err := catalog.Initialize(t.Context(), kv, clusterRow); err != nil {
 		t.Fatal(err)
@@ -63,7 +64,7 @@ func setUp(t *testing.T, kv catalog.KV, opt catalog.Options) *catalog.Catalog {
 	return c
 }
 
-func reopen(t *testing.T, kv catalog.KV, opt catalog.Options) *catalog.Catalog {
+func reopen(t *testing.T, kv kvstore.KV, opt catalog.Options) *catalog.Catalog {
 	t.Helper()
 	c, err := catalog.Open(t.Context(), kv, opt)
 	if err != nil {
@@ -74,18 +75,18 @@ func reopen(t *testing.T, kv catalog.KV, opt catalog.Options) *catalog.Catalog {
 
 // compactor is what both stores can do besides the port.
 type compactor interface {
-	catalog.KV
-	catalog.RangeComparer
-	compact(catalog.Revision)
+	kvstore.KV
+	kvstore.RangeComparer
+	compact(meta.Revision)
 }
 
 type memStore struct{ *memkv.Store }
 
-func (s memStore) compact(r catalog.Revision) { s.Compact(r) }
+func (s memStore) compact(r meta.Revision) { s.Compact(r) }
 
 type etcdStore struct{ *etcdkv.Store }
 
-func (s etcdStore) compact(r catalog.Revision) { _ = s.Compact(context.Background(), r) }
+func (s etcdStore) compact(r meta.Revision) { _ = s.Compact(context.Background(), r) }
 
 // onBoth runs a test on the store in memory and on the real one.
 func onBoth(t *testing.T, run func(t *testing.T, kv compactor)) {

@@ -170,7 +170,7 @@ func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 	if s := b.shards.find(id); s != nil && a.Source != FromCopy {
 		s.discardCorrupt()
 	}
-	if row, err = b.opts.Catalog.Abandon(ctx, d.Row, next); err != nil {
+	if row, err = b.opts.Catalog.Shards().Abandon(ctx, d.Row, next); err != nil {
 		if errors.Is(err, meta.ErrConflict) {
 			err = fmt.Errorf("%w: %v", errOvertaken, err)
 		}
@@ -206,7 +206,7 @@ func (b *Broker) noteLostClose(ctx context.Context, id meta.ShardID) error {
 		return err
 	}
 	defer b.streams.Forget(id.Stream)
-	return b.opts.Catalog.NoteOpen(ctx, row)
+	return b.opts.Catalog.StreamsHandle().NoteOpen(ctx, row)
 }
 
 // succeed re-forms the shard under this directory's new storage id, from the
@@ -225,7 +225,7 @@ func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.Shar
 	if local := s.b.shards.find(s.id); local != nil { // s itself may not be in the table yet.
 		held = local.survivor(manifest)
 	}
-	return s.b.opts.Catalog.Abandon(ctx, row, s.b.abandonment(row, root, held, manifest))
+	return s.b.opts.Catalog.Shards().Abandon(ctx, row, s.b.abandonment(row, root, held, manifest))
 }
 
 // abandonment describes the lineage that continues from the local replica and the newest manifest.

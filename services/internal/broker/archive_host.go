@@ -215,7 +215,7 @@ func (s archiveShard) Reclaim(ctx context.Context) (err error) {
 		if failed != nil || !slices.Contains(row.Members, s.b.self) {
 			return err
 		}
-		_, _ = s.b.opts.Catalog.Grant(ctx, row, s.b.self, s.b.boot, nil) // The next attempt shows the outcome.
+		_, _ = s.b.opts.Catalog.Shards().Grant(ctx, row, s.b.self, s.b.boot, nil) // The next attempt shows the outcome.
 		s.mu.Lock()
 		s.company().led = nil
 		s.mu.Unlock()

@@ -91,7 +91,7 @@ func (b *Broker) followHold(ctx context.Context) error {
 }
 
 func (b *Broker) readHold(ctx context.Context) error {
-	why, err := b.opts.Catalog.Unconfirmed(ctx)
+	why, err := b.opts.Catalog.Restore().Unconfirmed(ctx)
 	if err != nil {
 		return err
 	}

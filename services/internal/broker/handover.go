@@ -73,7 +73,7 @@ func (p *placer) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, e
 	if !ok {
 		return "", nil
 	}
-	granted, err := b.opts.Catalog.Grant(ctx, row, meta.Member{Broker: next.ID, Storage: next.Storage}, next.Boot, nil)
+	granted, err := b.opts.Catalog.Shards().Grant(ctx, row, meta.Member{Broker: next.ID, Storage: next.Storage}, next.Boot, nil)
 	if s != nil && err == nil {
 		_ = s.tellRow(ctx, granted) // It redirects the paused appends. The watch brings the row too.
 	}
@@ -198,7 +198,7 @@ func (p *placer) yieldIsolated(ctx context.Context, row catalog.ShardRow) error 
 	if !ok {
 		return nil
 	}
-	if _, err := b.opts.Catalog.Grant(ctx, row, meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot, nil); err != nil {
+	if _, err := b.opts.Catalog.Shards().Grant(ctx, row, meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot, nil); err != nil {
 		return err
 	}
 	return &meta.NotLeader{Leader: to.ID}

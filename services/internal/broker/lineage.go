@@ -32,12 +32,12 @@ func (b *Broker) timeline(ctx context.Context, id meta.ShardID, current meta.Lin
 	if row.Lineage != current {
 		return meta.Timeline{}, meta.Errorf(meta.ErrUnavailable, "shard %s is changing its lineage: try again", id)
 	}
-	return b.opts.Catalog.Timeline(ctx, row)
+	return b.opts.Catalog.Timelines().Get(ctx, row)
 }
 
 // journalTimeline returns once the journal has the abandon, if any, with which the row's lineage began.
 func (b *Broker) journalTimeline(ctx context.Context, row catalog.ShardRow) error {
-	pending, err := b.opts.Catalog.TimelinePending(ctx, row)
+	pending, err := b.opts.Catalog.Timelines().Pending(ctx, row)
 	if pending && !b.journal.Save(ctx) {
 		return meta.Errorf(meta.ErrUnavailable, "shard %s: its abandon has not reached the journal in the bucket yet: try again", row.ID)
 	}
@@ -49,7 +49,7 @@ func (s *shard) loadInherited(ctx context.Context, row catalog.ShardRow) error {
 	if row.Leader != s.b.self || row.Lineage == meta.NewLineage(1, 0) || row.Epoch == 1 && row.Base.IsZero() {
 		return nil
 	}
-	timeline, err := s.b.opts.Catalog.Timeline(ctx, row)
+	timeline, err := s.b.opts.Catalog.Timelines().Get(ctx, row)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ const publishWait = 10 * time.Second
 // at the bucket can find a mark whose slice that root has already dropped.
 func (b *Broker) publishedRoot(ctx context.Context) (catalog.PackRoot, error) {
 	for waited := time.Duration(0); ; waited += time.Second {
-		root, err := b.opts.Catalog.PackRoot(ctx)
+		root, err := b.opts.Catalog.Packs().Root(ctx)
 		if err != nil || root.IsZero() {
 			return root, err
 		}
@@ -81,7 +81,7 @@ func (b *Broker) publishedRoot(ctx context.Context) (catalog.PackRoot, error) {
 			return root, meta.Errorf(meta.ErrUnavailable, "the compactor has not published root %s: try again, and see `varve cluster status`", id)
 		}
 		if waited == 0 {
-			_ = b.opts.Catalog.RequestPackRound(ctx) // A scheduled round publishes it too.
+			_ = b.opts.Catalog.Packs().RequestRound(ctx) // A scheduled round publishes it too.
 		}
 		job.Sleep(ctx, time.Second)
 	}

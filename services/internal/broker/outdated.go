@@ -35,7 +35,7 @@ func (r *rewindCheck) afterFullRead(ctx context.Context, rewound bool) error {
 	o := &r.b.opts
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	if head, _, err := o.Catalog.JournalHead(ctx); err == nil {
+	if head, _, err := o.Catalog.Journal().Head(ctx); err == nil {
 		rewound = rewound || head.Revision < r.head
 		r.head = head.Revision
 	}

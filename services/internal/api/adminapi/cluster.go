@@ -26,13 +26,13 @@ type roster struct {
 }
 
 func (c *state) roster(ctx context.Context) (r roster, err error) {
-	if r.controller, err = c.catalog.Controller(ctx); err != nil {
+	if r.controller, err = c.catalog.Elections().Controller(ctx); err != nil {
 		return r, err
 	}
-	if r.registered, err = c.catalog.Brokers(ctx); err != nil {
+	if r.registered, err = c.catalog.BrokersHandle().List(ctx); err != nil {
 		return r, err
 	}
-	r.missing, err = c.catalog.Holders(ctx)
+	r.missing, err = c.catalog.Shards().Holders(ctx)
 	r.missing = slices.DeleteFunc(r.missing, func(id meta.BrokerID) bool {
 		return slices.ContainsFunc(r.registered, func(b api.Registration) bool { return b.ID == id })
 	})
@@ -175,7 +175,7 @@ func (s Cluster) DrainBroker(ctx context.Context, by api.Caller, id meta.BrokerI
 		return Broker{}, err
 	}
 	if drain {
-		registered, err := s.catalog.Brokers(ctx)
+		registered, err := s.catalog.BrokersHandle().List(ctx)
 		if err != nil {
 			return Broker{}, err
 		}
@@ -183,13 +183,13 @@ func (s Cluster) DrainBroker(ctx context.Context, by api.Caller, id meta.BrokerI
 			return Broker{}, err
 		}
 	}
-	row, err := s.catalog.Drain(ctx, id, drain)
+	row, err := s.catalog.BrokersHandle().Drain(ctx, id, drain)
 	if err != nil {
 		return Broker{}, err
 	}
 	access.Changes(ctx, string(row.ID))
 	access.Note(ctx, "drain", drain)
-	controller, err := s.catalog.Controller(ctx)
+	controller, err := s.catalog.Elections().Controller(ctx)
 	return Broker{Registration: row, Registered: true, Controller: row.ID == controller}, err
 }
 
@@ -210,7 +210,7 @@ func (s Cluster) ListFeatures(ctx context.Context, by api.Caller) ([]Feature, er
 	if err != nil {
 		return nil, err
 	}
-	registered, err := s.catalog.Brokers(ctx)
+	registered, err := s.catalog.BrokersHandle().List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -290,10 +290,10 @@ func (s Cluster) Inherit(ctx context.Context, by api.Caller) error {
 	if err := s.core.AuthorizeCluster(ctx, by); err != nil {
 		return err
 	}
-	err := s.catalog.Inherit(ctx)
+	err := s.catalog.Restore().Inherit(ctx)
 	if err == nil { // The controller finishes this if the call ends first.
 		err = planner.DeleteDiscarded(ctx, s.catalog, s.broker.Store().Ownership().Generation())
-		_ = s.catalog.RequestPackRound(ctx) // Otherwise the next scheduled round frees the old packs.
+		_ = s.catalog.Packs().RequestRound(ctx) // Otherwise the next scheduled round frees the old packs.
 	}
 	s.core.Save(ctx, &err, nil)
 	return err

@@ -19,7 +19,7 @@ func (m *Monitor) surveyInherit(ctx context.Context, c *Cluster, e *evidence) er
 			return nil
 		}
 	}
-	inherited, err := m.opts.Catalog.Inherited(ctx)
+	inherited, err := m.opts.Catalog.Restore().Inherited(ctx)
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (c *claim) continueIn(ctx context.Context, cat *catalog.Catalog) error {
 // adoptPacks gives the bucket of a cluster that has written packs a root and its level marker. The
 // marker is lost with the claim, and without it a repair would give up the records in packs.
 func (c *claim) adoptPacks(ctx context.Context, cat *catalog.Catalog) error {
-	state, err := cat.PackState(ctx)
+	state, err := cat.Packs().State(ctx)
 	if err != nil {
 		return err
 	}
@@ -112,13 +112,13 @@ func (c *claim) replaceLostRoot(ctx context.Context, cat *catalog.Catalog, state
 	if err := c.store.PackIndex().PutDraft(ctx, root); err != nil {
 		return err
 	}
-	named, err := cat.CommitPackRoot(ctx, state, draft.String())
+	named, err := cat.Packs().CommitRoot(ctx, state, draft.String())
 	if err != nil {
 		return err
 	}
 	c.opts.Logger.Warn("the index of the packs is lost: starting an empty one", "root", root.Published().String())
 	return c.store.PackIndex().PublishRoot(ctx, root, func(ctx context.Context) error {
-		now, err := cat.PackRoot(ctx)
+		now, err := cat.Packs().Root(ctx)
 		if err == nil && now != named {
 			err = meta.Errorf(meta.ErrConflict, "another broker has committed a root")
 		}

@@ -50,14 +50,14 @@ func (c *claim) establish(ctx context.Context, cat *catalog.Catalog, alone bool)
 	if err != nil {
 		return fmt.Errorf("a new cluster must first claim its bucket %s: %w", c.bucket.Location(), err)
 	}
-	return cat.NoteClaimed(ctx, c.bucket.Location())
+	return cat.BucketClaim().NoteWritten(ctx, c.bucket.Location())
 }
 
 // writeFirst writes the claim, unless the catalog has reserved that for another broker.
 func (c *claim) writeFirst(ctx context.Context, cat *catalog.Catalog, alone bool) error {
 	self := meta.BrokerID(c.opts.Config.Broker)
 	if !alone {
-		claimant, err := cat.ReserveClaim(ctx, self)
+		claimant, err := cat.BucketClaim().Reserve(ctx, self)
 		if err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func (c *claim) writeFirst(ctx context.Context, cat *catalog.Catalog, alone bool
 	err := c.write(ctx)
 	if errors.Is(err, bucket.ErrRefused) && !alone {
 		if _, found := c.store.Ownership().FindClaim(ctx, c.cluster.Generation); errors.Is(found, tiering.ErrNoClaim) {
-			_ = cat.ReleaseClaim(ctx, self) // Otherwise the other brokers wait for this one.
+			_ = cat.BucketClaim().Release(ctx, self) // Otherwise the other brokers wait for this one.
 		}
 	}
 	return err

@@ -131,7 +131,7 @@ func (b *Backend) readCatalog(ctx context.Context) (cat *catalog.Catalog, cluste
 		cluster, err = cat.Cluster(ctx)
 	}
 	if err == nil {
-		state, err = cat.BucketState(ctx)
+		state, err = cat.BucketClaim().State(ctx)
 	}
 	return cat, cluster, state, err
 }

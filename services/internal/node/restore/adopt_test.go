@@ -65,7 +65,7 @@ func TestAnEmptiedBucketIsAdoptedRepairedAndRestored(t *testing.T) {
 				acceptAdoption(t, n)
 				n.Cluster().Start()
 
-				snapshots, err := n.Catalog.Snapshots(t.Context())
+				snapshots, err := n.Catalog.SnapshotsHandle().List(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -147,7 +147,7 @@ func TestAdoptionDoesNotReplaceTheRootOfAnIndexThatIsLeft(t *testing.T) {
 				id := n.Create("logs/app")
 				want := archiveEach(n, id, "first", "second")
 				compact(t, n)
-				named, err := n.Catalog.PackRoot(t.Context())
+				named, err := n.Catalog.Packs().Root(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}

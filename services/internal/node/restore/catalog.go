@@ -80,7 +80,7 @@ func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, copied *planner.
 		func() error { return plan.Import(ctx, cat) },
 		func() error { return r.importRemains(ctx, plan) },
 		func() error { return plan.NoteSteps(ctx, cat) },
-		func() error { return cat.NoteRestoreWrites(ctx) },
+		func() error { return cat.Restore().NoteWrites(ctx) },
 		func() error { return plan.Rewrite(ctx, store, copied) },
 		func() error { return r.publishCuts(ctx, plan, copied) },
 	} {
@@ -96,13 +96,13 @@ func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, copied *planner.
 func (r *restorer) importRemains(ctx context.Context, plan *Plan) error {
 	cat := r.target.Catalog
 	if r.Copy {
-		return cat.Inherit(ctx)
+		return cat.Restore().Inherit(ctx)
 	}
 	snapshots, err := plan.SnapshotRows(ctx)
 	if err != nil {
 		return err
 	}
-	return cat.ImportSnapshots(ctx, snapshots)
+	return cat.SnapshotsHandle().Import(ctx, snapshots)
 }
 
 // publishCuts gives the new generation its first root, if the old cluster had shared objects.
@@ -114,5 +114,5 @@ func (r *restorer) publishCuts(ctx context.Context, plan *Plan, copied *planner.
 	if err := plan.PublishCuts(ctx, t.Store, copied); err != nil {
 		return err
 	}
-	return t.Catalog.InitPackRoot(ctx, t.Store.Ownership().Generation(), tiering.FirstRoot)
+	return t.Catalog.Packs().InitRoot(ctx, t.Store.Ownership().Generation(), tiering.FirstRoot)
 }

@@ -95,7 +95,7 @@ func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 		return overtaken
 	}
 	t.Bucket.Admit()
-	if err := t.Catalog.NoteClaimed(ctx, t.Bucket.Location()); err != nil || claimed.Wait <= 0 {
+	if err := t.Catalog.BucketClaim().NoteWritten(ctx, t.Bucket.Location()); err != nil || claimed.Wait <= 0 {
 		return err
 	}
 	r.Logger.Info("the bucket is claimed; waiting for deletes that the previous cluster may have started", "wait", claimed.Wait)

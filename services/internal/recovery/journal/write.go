@@ -6,7 +6,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -20,7 +22,7 @@ func Checkpoint(ctx context.Context, cat *catalog.Catalog, store *tiering.Store)
 }
 
 func write(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, checkpoint bool) error {
-	return cat.WriteJournal(ctx, checkpoint, putEntry(ctx, store))
+	return cat.Journal().Write(ctx, checkpoint, putEntry(ctx, store))
 }
 
 // putEntry returns a function that uploads an entry.
@@ -60,7 +62,7 @@ func putPart(ctx context.Context, b bucket.Bucket, name string, p part) error {
 
 // trim deletes the entries before a checkpoint, except those of generations that are not inherited.
 // It reports false if the checkpoint cannot be read.
-func trim(ctx context.Context, store *tiering.Store, checkpoint catalog.Revision, inherited uint32) (bool, error) {
+func trim(ctx context.Context, store *tiering.Store, checkpoint meta.Revision, inherited uint32) (bool, error) {
 	kept := stored{entryID: entryID{generation: store.Ownership().Generation(), revision: checkpoint}}
 	var keys []string
 	for info, err := range store.Bucket().List(ctx, Folder, "") {
@@ -75,7 +77,7 @@ func trim(ctx context.Context, store *tiering.Store, checkpoint catalog.Revision
 	if len(keys) == 0 {
 		return true, nil
 	}
-	if err := kept.load(ctx, In(store.Bucket()), func(catalog.KeyValue) {}); err != nil || !kept.complete {
+	if err := kept.load(ctx, In(store.Bucket()), func(kvstore.KeyValue) {}); err != nil || !kept.complete {
 		return false, err
 	}
 	failed, err := store.Remove(ctx, keys)

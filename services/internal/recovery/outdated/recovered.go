@@ -62,7 +62,7 @@ func (c check) compareBucket(ctx context.Context) error {
 	}
 	streams := map[meta.StreamName]knownStream{}
 	var archived []meta.ShardID
-	for s, err := range c.Catalog.EachStream(ctx, at) {
+	for s, err := range c.Catalog.StreamsHandle().Each(ctx, at) {
 		if err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (c check) compareBucket(ctx context.Context) error {
 	if err := c.dropLostEntries(ctx); err != nil {
 		return err
 	}
-	return c.Catalog.FinishRecovery(ctx)
+	return c.Catalog.Setbacks().FinishRecovery(ctx)
 }
 
 // findLostSnapshots gives rows to the snapshots that the catalog has missed. Otherwise their objects would be
@@ -121,7 +121,7 @@ func (c check) findLostSnapshots(ctx context.Context) error {
 		} else if errors.Is(err, bucket.ErrNotExist) {
 			row.State = catalog.SnapshotGone
 		}
-		if err := c.Catalog.RecoverSnapshot(ctx, row, c.setback.Recovered); err != nil {
+		if err := c.Catalog.SnapshotsHandle().Recover(ctx, row, c.setback.Recovered); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (c check) dropLostEntries(ctx context.Context) error {
 	if err != nil || len(lost) == 0 {
 		return unlessUnreadable(err)
 	}
-	now, err := c.Catalog.Setback(ctx)
+	now, err := c.Catalog.Setbacks().Get(ctx)
 	if err != nil || !now.Unchecked {
 		return err // Another broker has finished, and the listing may have its new entries.
 	}
@@ -197,7 +197,7 @@ func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]kn
 }
 
 func (c check) repeatDelete(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) error {
-	if _, err := c.Catalog.Delete(ctx, name, incarnation); err != nil {
+	if _, err := c.Catalog.StreamsHandle().Delete(ctx, name, incarnation); err != nil {
 		return unlessUnknown(err)
 	}
 	c.Logger.Warn("repeated a delete that the recovered catalog had lost", "stream", name.String())

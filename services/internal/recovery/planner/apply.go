@@ -19,7 +19,7 @@ func (p *Plan) Import(ctx context.Context, cat *catalog.Catalog) error {
 	for i := range rows.Tokens {
 		rows.Tokens[i].Disabled = true
 	}
-	if err := errors.Join(cat.RaiseFloor(ctx, rows.Cluster.Floor), cat.Import(ctx, rows), cat.ImportLeftOut(ctx, nil)); err != nil {
+	if err := errors.Join(cat.Restore().RaiseFloor(ctx, rows.Cluster.Floor), cat.Restore().Import(ctx, rows), cat.LeftOutStreams().Import(ctx, nil)); err != nil {
 		return err
 	}
 	if err := p.batches(func(streams []*Stream) error { return p.importStreams(ctx, cat, streams) }); err != nil {
@@ -31,7 +31,7 @@ func (p *Plan) Import(ctx context.Context, cat *catalog.Catalog) error {
 	} else if rewound == 0 || p.Journal.Generation < p.served { // Nothing says how the last cluster began.
 		rewound = p.served
 	}
-	return errors.Join(cat.ImportPurges(ctx, p.Deleted, p.Purged), cat.NoteRewoundBy(ctx, rewound))
+	return errors.Join(cat.PurgesHandle().Import(ctx, p.Deleted, p.Purged), cat.Restore().NoteRewoundBy(ctx, rewound))
 }
 
 func (p *Plan) importStreams(ctx context.Context, cat *catalog.Catalog, streams []*Stream) error {
@@ -46,10 +46,10 @@ func (p *Plan) importStreams(ctx context.Context, cat *catalog.Catalog, streams 
 			leftOut = append(leftOut, *s.LeftOut)
 		}
 	}
-	if err := cat.Import(ctx, rows); err != nil {
+	if err := cat.Restore().Import(ctx, rows); err != nil {
 		return err
 	}
-	return errors.Join(cat.ImportTimelines(ctx, all, false), cat.AddLeftOut(ctx, leftOut), cat.NoteGarbage(ctx, removedShards(streams)))
+	return errors.Join(cat.Timelines().Import(ctx, all, false), cat.LeftOutStreams().Add(ctx, leftOut), cat.Garbage().Note(ctx, removedShards(streams)))
 }
 
 // rowsOf returns the rows of the restored streams. Each shard with an archive hibernates there, in a lineage

@@ -34,7 +34,7 @@ func (s *Scrubber) mendObjects(ctx context.Context, kept []catalog.SnapshotRow, 
 	}
 	for _, d := range open {
 		if err == nil {
-			err = cat.ClearDamage(ctx, d)
+			err = cat.Damage().Clear(ctx, d)
 		}
 	}
 	return err
@@ -52,7 +52,7 @@ func (s *Scrubber) mendTombstones(ctx context.Context, open map[string]catalog.D
 			delete(open, key)
 		default:
 			note.Object, note.State, note.Why = key, catalog.DamageLost, lost[i].Loss()
-			err = s.opts.Catalog.NoteDamage(ctx, note)
+			err = s.opts.Catalog.Damage().Note(ctx, note)
 		}
 	}
 	return err
@@ -61,7 +61,7 @@ func (s *Scrubber) mendTombstones(ctx context.Context, open map[string]catalog.D
 // mendJournal writes a checkpoint unless the journal is sound and as new as the catalog says.
 func (s *Scrubber) mendJournal(ctx context.Context) error {
 	cat, store := s.opts.Catalog, s.opts.Store
-	head, _, err := cat.JournalHead(ctx)
+	head, _, err := cat.Journal().Head(ctx)
 	if err != nil || head.Checkpoint == 0 {
 		return err
 	}
@@ -88,7 +88,7 @@ func (s *Scrubber) mendSnapshots(ctx context.Context, kept []catalog.SnapshotRow
 			default:
 				note.Object, note.State = damage.Key, catalog.DamageLost
 				note.Why = fmt.Sprintf("snapshot %s cannot be restored, and stops garbage collection: %v", row.ID, damage.Err)
-				err = s.opts.Catalog.NoteDamage(ctx, note)
+				err = s.opts.Catalog.Damage().Note(ctx, note)
 			}
 		}
 		if err != nil {

@@ -162,19 +162,19 @@ func (s *Scrubber) note(ctx context.Context, report *tiering.DamagedError) error
 		d.Shard, d.Object = meta.ShardID{}, report.Key
 	}
 	if !repack.Handles(d.Object) {
-		return s.opts.Catalog.NoteDamage(ctx, d)
+		return s.opts.Catalog.Damage().Note(ctx, d)
 	}
 	// The compactor meets known damage in each round, which must not cause the next one.
-	known, err := s.opts.Catalog.DamagedObjects(ctx)
+	known, err := s.opts.Catalog.Damage().Objects(ctx)
 	if err != nil || d.Object == pack.Folder || slices.ContainsFunc(known, func(k catalog.Damage) bool { return k.Object == d.Object }) {
 		return err
 	}
-	return errors.Join(s.opts.Catalog.NoteDamage(ctx, d), s.opts.Catalog.RequestPackRound(ctx))
+	return errors.Join(s.opts.Catalog.Damage().Note(ctx, d), s.opts.Catalog.Packs().RequestRound(ctx))
 }
 
 // mendShards examines the suspected shards that this broker is responsible for, and some of the known losses.
 func (s *Scrubber) mendShards(ctx context.Context) error {
-	notes, err := s.opts.Catalog.DamagedShards(ctx)
+	notes, err := s.opts.Catalog.Damage().Shards(ctx)
 	if err != nil || len(notes) == 0 {
 		return err
 	}
@@ -204,14 +204,14 @@ func (s *Scrubber) mendShard(ctx context.Context, note catalog.Damage, elected b
 	defer cancel()
 	row, err := s.opts.Catalog.Shard(ctx, note.Shard)
 	if errors.Is(err, meta.ErrNotFound) {
-		return s.opts.Catalog.ClearDamage(ctx, note)
+		return s.opts.Catalog.Damage().Clear(ctx, note)
 	}
 	if self, other := s.opts.Leader(row); err != nil || other || !self && !elected {
 		return err
 	}
 	err = s.opts.MendShard(ctx, note)
 	if _, moved := errors.AsType[*meta.NotLeader](err); moved && row.State != catalog.ShardServed {
-		return s.opts.Catalog.NoteDamage(ctx, note) // The shard has woken on another broker, which this tells.
+		return s.opts.Catalog.Damage().Note(ctx, note) // The shard has woken on another broker, which this tells.
 	}
 	return err
 }

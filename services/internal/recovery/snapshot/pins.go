@@ -130,14 +130,14 @@ func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(
 // suspect has a snapshot checked if an error says that it has lost an object. It returns the error.
 func (s *Service) suspect(ctx context.Context, id meta.SnapshotID, err error) error {
 	if errors.Is(err, bucket.ErrNotExist) && s.stillKept(ctx, id) { // The store itself reports corrupt objects.
-		_ = s.opts.Catalog.NoteDamage(ctx, catalog.Damage{Object: Folder(id), State: catalog.DamageSuspected})
+		_ = s.opts.Catalog.Damage().Note(ctx, catalog.Damage{Object: Folder(id), State: catalog.DamageSuspected})
 	}
 	return err
 }
 
 // stillKept is false only if the catalog says that a snapshot has been deleted.
 func (s *Service) stillKept(ctx context.Context, id meta.SnapshotID) bool {
-	rows, err := s.opts.Catalog.Snapshots(ctx)
+	rows, err := s.opts.Catalog.SnapshotsHandle().List(ctx)
 	return err != nil || slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.ID == id && r.State == catalog.SnapshotKept })
 }
 

@@ -92,7 +92,7 @@ func (p *repair) toRead(ctx context.Context, in *inspection, start meta.Offset) 
 
 // search tells the salvager which slices and segments may belong to the shard.
 func (p *repair) search(ctx context.Context, row catalog.ShardRow) error {
-	timeline, err := p.a.opts.Catalog.Timeline(ctx, row)
+	timeline, err := p.a.opts.Catalog.Timelines().Get(ctx, row)
 	if err != nil {
 		return err
 	}

@@ -97,7 +97,7 @@ func (a *Archiver) RepairWith(ctx context.Context, id meta.ShardID, o RepairOpti
 	} else if err != nil {
 		return Repaired{}, fmt.Errorf("nothing can be proven to be missing: %w", err)
 	}
-	note, err := a.opts.Catalog.ShardDamage(ctx, id)
+	note, err := a.opts.Catalog.Damage().OfShard(ctx, id)
 	if err != nil {
 		return Repaired{}, err
 	}
@@ -111,7 +111,7 @@ func (a *Archiver) RepairWith(ctx context.Context, id meta.ShardID, o RepairOpti
 		_ = a.updateNote(ctx, note, r) // Notes are also checked periodically.
 	}
 	if r.Applied && a.opts.Store.Ownership().HasPacks() {
-		_ = a.opts.Catalog.RequestPackRound(ctx) // A scheduled round also drops the damaged slices.
+		_ = a.opts.Catalog.Packs().RequestRound(ctx) // A scheduled round also drops the damaged slices.
 	}
 	r.why, r.at = "", 0
 	return r, err

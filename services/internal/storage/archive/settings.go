@@ -122,7 +122,7 @@ func (r *round) suspended(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, settingsConfirmed)
 	defer cancel()
-	if why, err := r.a.opts.Catalog.Unconfirmed(ctx); err == nil && why == "" {
+	if why, err := r.a.opts.Catalog.Restore().Unconfirmed(ctx); err == nil && why == "" {
 		return false
 	}
 	r.delayed = true

@@ -60,10 +60,10 @@ func withLeader(t *testing.T, options tiering.Options, test func(*testing.T, *le
 		must(t, err)
 		l.catalog, err = catalog.Open(t.Context(), kv, catalog.Options{})
 		must(t, err)
-		_, err = l.catalog.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, "")
+		_, err = l.catalog.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "")
 		must(t, err)
 		name := meta.StreamName{Namespace: "logs", Name: "app/events"}
-		stream, _, err := l.catalog.Create(t.Context(), catalog.CreateStream{Name: name, Shards: 1})
+		stream, _, err := l.catalog.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name, Shards: 1})
 		must(t, err)
 		l.row, err = l.catalog.Shard(t.Context(), stream.Shard(0))
 		must(t, err)
@@ -72,7 +72,7 @@ func withLeader(t *testing.T, options tiering.Options, test func(*testing.T, *le
 		l.options.BlockSize, l.options.Grace = 1000, cmp.Or(options.Grace, -1)
 		l.markPayload.End = 1
 		l.restart()
-		l.openEpoch(l.catalog.Grant(t.Context(), l.row, self, 1, []meta.Member{self}))
+		l.openEpoch(l.catalog.Shards().Grant(t.Context(), l.row, self, 1, []meta.Member{self}))
 		test(t, l)
 	})
 }
@@ -124,11 +124,11 @@ func (l *leader) restart() {
 }
 
 // elect opens the next epoch.
-func (l *leader) elect() { l.openEpoch(l.catalog.Grant(l.t.Context(), l.row, self, 1, nil)) }
+func (l *leader) elect() { l.openEpoch(l.catalog.Shards().Grant(l.t.Context(), l.row, self, 1, nil)) }
 
 // abandon opens the next lineage, which continues from the newest manifest.
 func (l *leader) abandon() {
-	l.openEpoch(l.catalog.Abandon(l.t.Context(), l.row, catalog.Abandonment{Survivor: self, Boot: 1}))
+	l.openEpoch(l.catalog.Shards().Abandon(l.t.Context(), l.row, catalog.Abandonment{Survivor: self, Boot: 1}))
 }
 
 func (l *leader) openEpoch(row catalog.ShardRow, err error) {

@@ -127,7 +127,7 @@ func (c *Collector) scan(ctx context.Context, r scanRequest, keep holds) error {
 		err = c.probe(ctx, row, keep, shard)
 	case roleNone:
 		if outcome = noteDeclined; r.unnoted {
-			err = c.opts.Catalog.NoteGarbage(reading, []meta.ShardID{r.shard})
+			err = c.opts.Catalog.Garbage().Note(reading, []meta.ShardID{r.shard})
 		}
 	}
 	if err == nil {

@@ -79,7 +79,7 @@ func (b *backlog) count(ctx context.Context) error {
 	}
 	b.report.set(topicBacklog, problem)
 	if n >= backlogRound {
-		return b.opts.Catalog.RequestPackRound(ctx)
+		return b.opts.Catalog.Packs().RequestRound(ctx)
 	}
 	return nil
 }

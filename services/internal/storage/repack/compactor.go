@@ -185,21 +185,21 @@ func (c *Compactor) step(ctx context.Context, s *schedule) (time.Time, error) {
 // catalogRoot returns the catalog's root. A leader publishes the first root without the catalog, so
 // the first broker that sees the level marker enters it there.
 func (c *Compactor) catalogRoot(ctx context.Context) (catalog.PackRoot, error) {
-	root, err := c.opts.Catalog.PackRoot(ctx)
+	root, err := c.opts.Catalog.Packs().Root(ctx)
 	if err != nil || !root.IsZero() || !c.opts.Store.Ownership().HasPacks() {
 		return root, err
 	}
-	if err := c.opts.Catalog.InitPackRoot(ctx, c.opts.Store.Ownership().Generation(), 1); err != nil {
+	if err := c.opts.Catalog.Packs().InitRoot(ctx, c.opts.Store.Ownership().Generation(), 1); err != nil {
 		return root, err
 	}
-	return c.opts.Catalog.PackRoot(ctx)
+	return c.opts.Catalog.Packs().Root(ctx)
 }
 
 // watch passes on the requests for a round that any broker writes to the catalog.
 func (c *Compactor) watch(ctx context.Context) error {
 	var seen meta.Revision
 	for ctx.Err() == nil {
-		at, requested, err := c.opts.Catalog.AwaitPackRequest(ctx, seen)
+		at, requested, err := c.opts.Catalog.Packs().AwaitRequest(ctx, seen)
 		if requested {
 			job.Notify(c.wanted)
 		}
@@ -298,7 +298,7 @@ func (c *Compactor) Purge(ctx context.Context, p catalog.Purge) error {
 	if err != nil || root.IsZero() {
 		return err
 	}
-	return c.opts.Catalog.NotePackPurge(ctx, p)
+	return c.opts.Catalog.PackPurgesHandle().Note(ctx, p)
 }
 
 // forEach calls f for 0 to n-1, up to limit at once. The error says that ctx has ended, and then

@@ -215,12 +215,12 @@ func (w *world) abandon(s *shard) (old *shard) {
 	self := meta.Member{Broker: "a", Storage: meta.StorageID{1}}
 	row, err := w.catalog.Shard(w.Context(), s.id)
 	w.must(err)
-	row, err = w.catalog.Grant(w.Context(), row, self, 1, []meta.Member{self})
+	row, err = w.catalog.Shards().Grant(w.Context(), row, self, 1, []meta.Member{self})
 	w.must(err)
-	root, err := w.catalog.PackRoot(w.Context())
+	root, err := w.catalog.Packs().Root(w.Context())
 	w.must(err)
 	base := catalog.Base{Through: s.last.Mark - 1, Lineage: s.last.Lineage, Mark: s.last.Mark, Next: s.next}
-	row, err = w.catalog.Abandon(w.Context(), row, catalog.Abandonment{Survivor: self, Boot: 1, Base: base, Root: &root, Continues: base})
+	row, err = w.catalog.Shards().Abandon(w.Context(), row, catalog.Abandonment{Survivor: self, Boot: 1, Base: base, Root: &root, Continues: base})
 	w.must(err)
 	before := *s
 	s.lineage = row.Lineage
@@ -238,7 +238,7 @@ func TestACutKeepsItsMarkWhileTheOldLineageTrims(t *testing.T) {
 		old.start = old.next
 		w.archive(8, old, b)
 		p.converge()
-		if cuts, err := w.catalog.PackCuts(w.Context()); err != nil || len(cuts) > 0 {
+		if cuts, err := w.catalog.Packs().Cuts(w.Context()); err != nil || len(cuts) > 0 {
 			w.Errorf("cuts in the catalog = %v, %v; want none", cuts, err)
 		}
 		w.checkAll()
@@ -276,7 +276,7 @@ func TestNothingIsDroppedWhileTheSnapshotsAreNotKnown(t *testing.T) {
 				w.Fatalf("%s the index has %d packs and the bucket %d, want %d", when, len(got), len(w.packs()), len(packs))
 			}
 		}
-		_, err := w.catalog.BeginSnapshot(w.Context(), "a", 1, false)
+		_, err := w.catalog.SnapshotsHandle().Begin(w.Context(), "a", 1, false)
 		w.must(err)
 		wantAll("while a snapshot is being taken")
 		p.wantProblem("")

@@ -26,7 +26,7 @@ const SurveyKey = "survey"
 
 // readSuspects reads the catalog's notes of damaged packs, parts and roots.
 func (r *round) readSuspects(ctx context.Context) (err error) {
-	r.suspects, err = r.opts.Catalog.DamagedObjects(ctx)
+	r.suspects, err = r.opts.Catalog.Damage().Objects(ctx)
 	r.suspects = slices.DeleteFunc(r.suspects, func(d catalog.Damage) bool { return !Handles(d.Object) })
 	return err
 }
@@ -120,7 +120,7 @@ func (r *round) dropRepaired(ctx context.Context, in *plan.Input) error {
 			return failures[i]
 		case needs[i] == neededByShard:
 			why := fmt.Sprintf("object %s is missing or damaged", e.Pack)
-			if err := r.opts.Catalog.NoteDamage(ctx, catalog.Damage{Shard: e.Shard, Offset: e.FirstOffset, State: catalog.DamageSuspected, Why: why}); err != nil {
+			if err := r.opts.Catalog.Damage().Note(ctx, catalog.Damage{Shard: e.Shard, Offset: e.FirstOffset, State: catalog.DamageSuspected, Why: why}); err != nil {
 				return err
 			}
 		case needs[i] == notNeeded:
@@ -150,7 +150,7 @@ func (r *round) needsOf(ctx context.Context, id meta.ShardID, in *plan.Input) (f
 	} else if err != nil {
 		return nil, err
 	}
-	if note, err := r.opts.Catalog.ShardDamage(ctx, id); err != nil || note.Revision != 0 {
+	if note, err := r.opts.Catalog.Damage().OfShard(ctx, id); err != nil || note.Revision != 0 {
 		return always, err // Its repair has not finished.
 	}
 	m, err := r.opts.Store.Newest(ctx, id, row.Lineage, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
@@ -205,14 +205,14 @@ func (r *round) updateSuspects(ctx context.Context) error {
 		if ref.Partial && note.State != catalog.DamageLost {
 			note.Object, note.State = ref.Key.String(), catalog.DamageLost
 			note.Why = fmt.Sprintf("pack %s is damaged, and may have held records of any stream", ref.Key)
-			r.survey, failed = true, cmp.Or(failed, r.opts.Catalog.NoteDamage(ctx, note))
+			r.survey, failed = true, cmp.Or(failed, r.opts.Catalog.Damage().Note(ctx, note))
 		}
 	}
 	for _, note := range notes {
-		failed = cmp.Or(failed, r.opts.Catalog.ClearDamage(ctx, note))
+		failed = cmp.Or(failed, r.opts.Catalog.Damage().Clear(ctx, note))
 	}
 	if r.survey {
-		failed = cmp.Or(failed, r.opts.Catalog.NoteDamage(ctx, catalog.Damage{Object: SurveyKey, State: catalog.DamageSuspected}))
+		failed = cmp.Or(failed, r.opts.Catalog.Damage().Note(ctx, catalog.Damage{Object: SurveyKey, State: catalog.DamageSuspected}))
 	}
 	return failed
 }

@@ -66,7 +66,7 @@ func (d *deletes) unverified(key pack.Key, root pack.RootID, published []pack.Ro
 func (c *Compactor) verifyFailed(ctx context.Context, key pack.Key, err error) error {
 	if lost(err) {
 		note := catalog.Damage{Object: key.String(), State: catalog.DamageSuspected, Why: err.Error()}
-		err = cmp.Or(c.stillNamed(c.named)(ctx), c.opts.Catalog.NoteDamage(ctx, note), err)
+		err = cmp.Or(c.stillNamed(c.named)(ctx), c.opts.Catalog.Damage().Note(ctx, note), err)
 		job.Notify(c.wanted)
 	}
 	return fmt.Errorf("verify %s before deleting the objects that it replaces: %w", key, err)

@@ -97,7 +97,7 @@ func (c *Compactor) commitRoot(ctx context.Context, state catalog.PackState, nex
 	if err := c.opts.Store.PackIndex().PutDraft(ctx, next); err != nil {
 		return err
 	}
-	named, err := c.opts.Catalog.CommitPackRoot(ctx, state, next.Draft().String())
+	named, err := c.opts.Catalog.Packs().CommitRoot(ctx, state, next.Draft().String())
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (c *Compactor) commitRoot(ctx context.Context, state catalog.PackState, nex
 // stillNamed returns a check that the catalog names the given root.
 func (c *Compactor) stillNamed(named catalog.PackRoot) func(context.Context) error {
 	return func(ctx context.Context) error {
-		now, err := c.opts.Catalog.PackRoot(ctx)
+		now, err := c.opts.Catalog.Packs().Root(ctx)
 		if err == nil && now != named {
 			err = errOvertaken
 		}

@@ -118,7 +118,7 @@ func (r *round) run(ctx context.Context) error {
 	if err := r.updateSuspects(ctx); err != nil {
 		return err
 	}
-	if err := r.opts.Catalog.ClearPackCuts(ctx, r.state.Cuts); err != nil {
+	if err := r.opts.Catalog.Packs().ClearCuts(ctx, r.state.Cuts); err != nil {
 		return err
 	}
 	if err := r.trackPurges(ctx); err != nil {
@@ -166,7 +166,7 @@ func (r *round) prepare(ctx context.Context) error {
 // snapshots that are no older than the guard of the commit.
 func (r *round) read(ctx context.Context) (err error) {
 	r.now = meta.MicrosOf(r.opts.Now())
-	if r.state, err = r.opts.Catalog.PackState(ctx); err != nil || r.state.Root.IsZero() {
+	if r.state, err = r.opts.Catalog.Packs().State(ctx); err != nil || r.state.Root.IsZero() {
 		return err
 	}
 	if err := r.summarizeNotes(ctx); err != nil {
@@ -175,7 +175,7 @@ func (r *round) read(ctx context.Context) (err error) {
 	if err := r.readSuspects(ctx); err != nil {
 		return err
 	}
-	inherited, err := r.opts.Catalog.Inherited(ctx)
+	inherited, err := r.opts.Catalog.Restore().Inherited(ctx)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (r *round) readInput(ctx context.Context) error {
 	}
 	var namespaces []catalog.NamespaceRow
 	for after, more := "", true; more; more = after != "" {
-		rows, next, err := r.opts.Catalog.Namespaces(ctx, "", after, 0)
+		rows, next, err := r.opts.Catalog.NamespacesHandle().List(ctx, "", after, 0)
 		if err != nil {
 			return err
 		}
