@@ -22,28 +22,28 @@ type Session struct {
 	Lease kvstore.LeaseID
 }
 
-// RegisterReplacing announces a running broker under a lease of ttl, at least 2 s, and
-// raises the registration counter. A registration anew, by the same or a later
-// start, replaces the old one at once; an earlier start of the same storage id is
-// a meta.ErrStranger, a broker that cannot read the cluster's format level or
-// lacks a finalized feature a meta.ErrFormatLevel.
-func (x Brokers) RegisterReplacing(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
-	return x.register(ctx, row, ttl, false)
-}
-
-func (x Brokers) register(ctx context.Context, row BrokerRow, ttl time.Duration, exclusive bool) (*Session, error) {
+// Register announces a running broker under a lease of ttl, at least 2 s, and raises the registration counter.
+// It replaces the registration of the same or an earlier start of the same data directory at once. For that of
+// another directory it waits, as [Brokers.AwaitName] does.
+//
+// An earlier start than the registered one is a meta.ErrStranger. A broker that cannot read the cluster's format
+// level or lacks a finalized feature is a meta.ErrFormatLevel.
+func (x Brokers) Register(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
 	if err := row.ID.Validate(); err != nil {
 		return nil, err
 	}
 	if row.Storage.IsZero() || row.Boot == 0 {
 		return nil, meta.Invalidf("broker %s cannot register without a storage id or boot nonce", row.ID)
 	}
+	if err := x.AwaitName(ctx, row.ID, row.Storage, ttl); err != nil {
+		return nil, err
+	}
 	lease, err := x.c.kv.Lease(ctx, max(ttl, 2*time.Second))
 	if err != nil {
 		return nil, err
 	}
 	row, err = change(ctx, x.c, "register broker "+string(row.ID), func() (BrokerRow, error) {
-		return x.registerOnce(ctx, row, lease, exclusive)
+		return x.registerOnce(ctx, row, lease)
 	})
 	if err != nil {
 		// Best effort: what is left ends with its time.
@@ -55,7 +55,7 @@ func (x Brokers) register(ctx context.Context, row BrokerRow, ttl time.Duration,
 	return &Session{c: x.c, Row: row, Lease: lease}, nil
 }
 
-func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease kvstore.LeaseID, exclusive bool) (BrokerRow, error) {
+func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease kvstore.LeaseID) (BrokerRow, error) {
 	if row.Level < x.c.Level() {
 		return row, meta.Errorf(meta.ErrFormatLevel, "broker %s supports format levels up to %d, but the cluster uses level %d: upgrade it", row.ID, row.Level, x.c.Level())
 	}
@@ -80,7 +80,7 @@ func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease kvstore.
 		if old.Storage == row.Storage && old.Start > row.Start {
 			return row, meta.Errorf(meta.ErrStranger, "broker %s: its data directory is older than the catalog expects: start %d is already registered, and this is start %d", row.ID, old.Start, row.Start)
 		}
-		if exclusive && old.Storage != row.Storage {
+		if old.Storage != row.Storage {
 			return row, nameInUse(old)
 		}
 		if kv.Lease == lease {
@@ -106,25 +106,6 @@ func (s *Session) Renew(ctx context.Context) error {
 		return err
 	}
 	_, err := s.registration(ctx)
-	return err
-}
-
-// Update rewrites what the registration says. What others wrote into it meanwhile
-// (see [Brokers.Drain]) is lost. kvstore.ErrLease as in Renew.
-func (s *Session) Update(ctx context.Context, row BrokerRow) error {
-	if row.ID != s.Row.ID || row.Storage != s.Row.Storage || row.Boot != s.Row.Boot || row.Start != s.Row.Start {
-		return meta.Invalidf("broker %s: an update cannot change the id, storage id or boot nonce of a registration", s.Row.ID)
-	}
-	row, err := change(ctx, s.c, "update broker "+string(row.ID), func() (BrokerRow, error) {
-		kv, err := s.registration(ctx)
-		if err != nil {
-			return row, err
-		}
-		return s.c.BrokersHandle().rewrite(ctx, kv, row)
-	})
-	if err == nil {
-		s.Row = row
-	}
 	return err
 }
 

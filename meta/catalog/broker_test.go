@@ -102,14 +102,14 @@ func TestRegistration(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		ctx := t.Context()
-		first, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
+		first, err := c.BrokersHandle().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := first.Renew(ctx); err != nil {
 			t.Error(err)
 		}
-		second, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 2, catalog.BaselineLevel), ttl)
+		second, err := c.BrokersHandle().Register(ctx, broker("b1", 2, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,12 +122,10 @@ func TestRegistration(t *testing.T) {
 		if rows, err := c.BrokersHandle().List(ctx); err != nil || len(rows) != 1 || rows[0].Start != 2 {
 			t.Errorf("its end took the new registration away: %+v, %v", rows, err)
 		}
-		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 1, catalog.BaselineLevel), ttl); !errors.Is(err, meta.ErrStranger) {
+		if _, err := c.BrokersHandle().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl); !errors.Is(err, meta.ErrStranger) {
 			t.Errorf("an earlier start: %v", err)
 		}
-		row := second.Row
-		row.Draining = true
-		if err := second.Update(ctx, row); err != nil {
+		if _, err := c.BrokersHandle().Drain(ctx, "b1", true); err != nil {
 			t.Error(err)
 		}
 		if rows, _ := c.BrokersHandle().List(ctx); len(rows) != 1 || !rows[0].Draining {
@@ -147,11 +145,11 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{Features: map[string]uint16{"merge": 1, "two": nextLevel}})
 		ctx := t.Context()
-		old, err := c.BrokersHandle().RegisterReplacing(ctx, broker("old", 1, catalog.BaselineLevel), ttl)
+		old, err := c.BrokersHandle().Register(ctx, broker("old", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("new", 1, nextLevel, "merge", "two"), ttl); err != nil {
+		if _, err := c.BrokersHandle().Register(ctx, broker("new", 1, nextLevel, "merge", "two"), ttl); err != nil {
 			t.Fatal(err)
 		}
 		for _, feature := range []string{"merge", "two"} {
@@ -168,10 +166,10 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		if err := errors.Join(c.FinalizeFeature(ctx, "merge"), c.FinalizeFeature(ctx, "two"), c.FinalizeFeature(ctx, "two")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+		if _, err := c.BrokersHandle().Register(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("a broker without the feature registered: %v", err)
 		}
-		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("old", 2, catalog.BaselineLevel, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+		if _, err := c.BrokersHandle().Register(ctx, broker("old", 2, catalog.BaselineLevel, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("a broker of a lower level registered: %v", err)
 		}
 		if _, err := catalog.Open(ctx, kv, catalog.Options{}); !errors.Is(err, meta.ErrFormatLevel) {
@@ -182,7 +180,7 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{})
 		d := reopen(t, &between{KV: kv, do: func() {
-			if _, err := c.BrokersHandle().RegisterReplacing(t.Context(), broker("old", 1, catalog.BaselineLevel), ttl); err != nil {
+			if _, err := c.BrokersHandle().Register(t.Context(), broker("old", 1, catalog.BaselineLevel), ttl); err != nil {
 				t.Error(err)
 			}
 		}}, catalog.Options{Features: map[string]uint16{"merge": 1}})
@@ -216,12 +214,12 @@ func TestU2_WritersThatKnowTheLevelGoOn(t *testing.T) {
 			_, err := c.Shards().Grant(ctx, row, row.Leader, 9, nil)
 			return err
 		},
-		"forget a copy": func(ctx context.Context, c *catalog.Catalog, _ catalog.ShardRow) error {
-			if err := c.DataDirs().Forget(ctx, member("b1").Storage); err != nil {
+		"note the time": func(ctx context.Context, c *catalog.Catalog, _ catalog.ShardRow) error {
+			if err := c.Clock().NoteVerified(ctx, 7); err != nil {
 				return err
 			}
-			if _, err := c.DataDirs().Get(ctx, member("b1").Storage); !errors.Is(err, meta.ErrNotFound) {
-				return fmt.Errorf("it is still there: %w", err)
+			if noted, err := c.Clock().Verified(ctx); noted != 7 {
+				return errors.Join(fmt.Errorf("the time is %d, want 7", noted), err)
 			}
 			return nil
 		},
@@ -229,9 +227,6 @@ func TestU2_WritersThatKnowTheLevelGoOn(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{Features: two})
 		row := grant(t, c, create(t, c, "a"), "b1")
-		if _, _, err := c.DataDirs().Register(t.Context(), catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 1, Boot: 1}); err != nil {
-			t.Fatal(err)
-		}
 		if err := finalize(t, kv); err != nil {
 			t.Fatal(err)
 		}
@@ -248,7 +243,7 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 		ctx := t.Context()
 		old := setUp(t, kv, catalog.Options{Twins: twins})
 		row := grant(t, old, create(t, old, "a"), "b1")
-		s, err := old.BrokersHandle().RegisterReplacing(ctx, broker("b9", 1, nextLevel, "two"), ttl)
+		s, err := old.BrokersHandle().Register(ctx, broker("b9", 1, nextLevel, "two"), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -268,8 +263,8 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 		errs["floor"] = old.Restore().RaiseFloor(ctx, 1<<60)
 		_, errs["snapshot"] = old.SnapshotsHandle().Begin(ctx, "b1", 7, false)
 		errs["tombstone"] = old.TombstonesHandle().Raise(ctx, meta.Tombstone{Stream: name("z"), Through: 1})
-		_, errs["register"] = old.BrokersHandle().RegisterReplacing(ctx, broker("b8", 1, nextLevel, "two"), ttl)
-		errs["update registration"] = s.Update(ctx, s.Row)
+		_, errs["register"] = old.BrokersHandle().Register(ctx, broker("b8", 1, nextLevel, "two"), ttl)
+		_, errs["drain"] = old.BrokersHandle().Drain(ctx, "b9", true)
 		_, errs["delete"] = old.StreamsHandle().Delete(ctx, name("b"), 0)
 		return errs
 	}
@@ -294,11 +289,11 @@ func TestElectionFencesTheController(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		ctx := t.Context()
 		c := setUp(t, kv, catalog.Options{})
-		s1, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
+		s1, err := c.BrokersHandle().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s2, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b2", 1, catalog.BaselineLevel), ttl)
+		s2, err := c.BrokersHandle().Register(ctx, broker("b2", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}

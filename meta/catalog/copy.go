@@ -128,9 +128,3 @@ func (x DataDirs) Get(ctx context.Context, id meta.StorageID) (CopyRow, error) {
 	}
 	return decodeCopy(kv)
 }
-
-// Forget removes what is kept of a storage id that is gone for good.
-func (x DataDirs) Forget(ctx context.Context, id meta.StorageID) error {
-	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: copyKey(id), Delete: true}}})
-	return err
-}

@@ -87,7 +87,7 @@ func TestCreationsUnderAQuotaShareCommits(t *testing.T) {
 				kv.commits.Store(0)
 				kv.loseEvery = test.loseEvery
 				created := createMany(t, catalogs, test.nameOf)
-				if stored, err := catalogs[0].Quotas().CountStreams(t.Context(), "logs"); created != test.want || stored != test.want || err != nil {
+				if stored, err := countStreams(t.Context(), catalogs[0], "logs"); created != test.want || stored != test.want || err != nil {
 					t.Errorf("%d streams were created and %d are stored (error %v), want %d", created, stored, err, test.want)
 				}
 				if n := kv.commits.Load(); n > test.mostCommits {

@@ -10,9 +10,9 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 )
 
-// A shard is restored, hibernates and is abandoned twice. Its cuts follow each step, and leave
+// A shard is restored, hibernates and is abandoned twice. Its timeline follows each step, and leaves
 // with the stream.
-func TestCuts(t *testing.T) {
+func TestATimelineFollowsItsShard(t *testing.T) {
 	ctx, kv := t.Context(), memkv.New(memkv.Options{})
 	must := func(err error) {
 		t.Helper()
@@ -24,10 +24,13 @@ func TestCuts(t *testing.T) {
 	must(err)
 	c, err := catalog.Open(ctx, kv, catalog.Options{})
 	must(err)
-	want := func(step string, row catalog.ShardRow, want ...catalog.Cut) {
+	want := func(step string, row catalog.ShardRow, want ...meta.Fork) {
 		t.Helper()
-		if got, err := c.Timelines().Cuts(ctx, row); err != nil || !slices.Equal(got, want) {
-			t.Errorf("cuts after %s = %v, %v; want %v", step, got, err, want)
+		timeline, err := c.Timelines().Get(ctx, row)
+		must(err)
+		sameCut := func(a, b meta.Fork) bool { return a.Lineage == b.Lineage && a.Next == b.Next }
+		if !slices.EqualFunc(timeline.Forks, want, sameCut) {
+			t.Errorf("forks after %s = %v, want %v", step, timeline.Forks, want)
 		}
 	}
 	lost, restored := meta.NewLineage(1, 1), meta.NewLineage(2, 0)
@@ -38,14 +41,14 @@ func TestCuts(t *testing.T) {
 	}))
 	row, err := c.Shard(ctx, stream.Shard(0))
 	must(err)
-	want("the restore", row, catalog.Cut{Lineage: lost, Next: 100})
+	want("the restore", row, meta.Fork{Lineage: lost, Next: 100})
 
 	self := meta.Member{Broker: "a", Storage: meta.StorageID{1}}
 	row, err = c.Shards().Grant(ctx, row, self, 1, []meta.Member{self})
 	must(err)
 	row, err = c.Shards().Hibernate(ctx, row, self, 1, catalog.Base{Through: 40, Lineage: restored, Mark: 39, Next: 150}, 40, 0)
 	must(err)
-	want("hibernation", row, catalog.Cut{Lineage: lost, Next: 100})
+	want("hibernation", row, meta.Fork{Lineage: lost, Next: 100})
 
 	row, err = c.Shards().Grant(ctx, row, self, 1, []meta.Member{self})
 	must(err)
@@ -53,12 +56,12 @@ func TestCuts(t *testing.T) {
 	must(err)
 	row, err = c.Shards().Abandon(ctx, row, catalog.Abandonment{Survivor: self, Boot: 1, Shared: 160})
 	must(err)
-	want("two abandons", row, catalog.Cut{Lineage: lost, Next: 100}, catalog.Cut{Lineage: restored, Next: 160}, catalog.Cut{Lineage: restored + 1, Next: 160})
+	want("two abandons", row, meta.Fork{Lineage: lost, Next: 100}, meta.Fork{Lineage: restored, Next: 160}, meta.Fork{Lineage: restored + 1, Next: 160})
 
 	// A release that does not record cuts changes only the row. Its base is all the proof there is.
 	unrecorded, err := catalog.Abandoned(row, catalog.Abandonment{Survivor: self, Boot: 1})
 	must(err)
-	want("an abandon by an earlier release", unrecorded, catalog.Cut{Lineage: restored, Next: 150})
+	want("an abandon by an earlier release", unrecorded, meta.Fork{Lineage: restored, Next: 150})
 
 	_, err = c.StreamsHandle().Delete(ctx, stream.Name, 0)
 	must(err)

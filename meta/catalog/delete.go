@@ -184,13 +184,8 @@ func (x Streams) deletePostponedCuts(ctx context.Context, n meta.StreamName, rep
 	}
 }
 
-// ListUnfiltered lists the tombstones of a namespace's names, after the name `after`,
-// at most limit (0 means 1,000); next is the cursor of the following page.
-func (x Tombstones) ListUnfiltered(ctx context.Context, namespace, after string, limit int) (rows []meta.Tombstone, next string, err error) {
-	return x.List(ctx, namespace, "", after, limit)
-}
-
-// List is [Tombstones.ListUnfiltered] for the names that begin with a prefix.
+// List returns the tombstones of a namespace's names that begin with a prefix and follow the name after, at most
+// limit (0 means 1,000). Next is the cursor of the following page.
 func (x Tombstones) List(ctx context.Context, namespace, prefix, after string, limit int) (rows []meta.Tombstone, next string, err error) {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return nil, "", err

@@ -33,7 +33,7 @@
 //	garbage-audit                    progress of the pass that has every shard listed
 //	shards/NS/NAME/INCARNATION/SHARD the assignment, see ShardRow
 //	by-broker/ID/NS/NAME/INC/SHARD   the same row again, one copy for each member's broker
-//	cuts/NS/NAME/INCARNATION/SHARD   how far a shard shares its records with earlier lineages, see Cut
+//	cuts/NS/NAME/INCARNATION/SHARD   how far a shard shares its records with earlier lineages, see Timelines
 //	brokers/ID (lease)               a running broker's registration
 //	kafka-brokers/NUMBER             the number and address by which Kafka clients know a broker
 //	copies/STORAGE-ID                start count, boot nonce, synced position

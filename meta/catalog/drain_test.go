@@ -16,7 +16,7 @@ func TestDrainHoldsForOneStart(t *testing.T) {
 		hook := &between{KV: kv}
 		c := setUp(t, kv, catalog.Options{})
 		start := func(n uint64) *catalog.Session {
-			s, err := c.BrokersHandle().RegisterReplacing(t.Context(), catalog.BrokerRow{ID: "b1", Storage: member("b1").Storage, Start: n, Boot: meta.BootNonce(n), Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+			s, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b1", Storage: member("b1").Storage, Start: n, Boot: meta.BootNonce(n), Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 			if err != nil {
 				t.Fatal(err)
 			}

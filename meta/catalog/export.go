@@ -35,21 +35,18 @@ type Export struct {
 // exportDirs are what an export holds, in the order an import writes it.
 var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirPurged, dirStreams, dirShards, dirProgress, dirCuts}
 
-// Settings reads the catalog at one revision, without streams and shards: those follow by
-// [Streams.Each]. A compaction while it reads makes it start over.
-func (c *Catalog) Settings(ctx context.Context) (Export, error) { return c.settings(ctx, true) }
-
-func (c *Catalog) settings(ctx context.Context, withNames bool) (Export, error) {
+// Settings reads the catalog at one revision, without the rows that can be as many as the streams. Those follow by
+// [Tombstones.Each], [PurgedNames.Each] and [Streams.Each]. A compaction while it reads makes it start over.
+func (c *Catalog) Settings(ctx context.Context) (Export, error) {
 	for {
-		e, err := c.settingsOnce(ctx, withNames)
-		if errors.Is(err, kvstore.ErrCompacted) {
-			continue
+		e, err := c.settingsOnce(ctx)
+		if !errors.Is(err, kvstore.ErrCompacted) {
+			return e, err
 		}
-		return e, err
 	}
 }
 
-func (c *Catalog) settingsOnce(ctx context.Context, withNames bool) (Export, error) {
+func (c *Catalog) settingsOnce(ctx context.Context) (Export, error) {
 	page, err := c.kv.Range(ctx, kvstore.RangeRequest{Prefix: keyCluster})
 	if err != nil {
 		return Export{}, err
@@ -66,7 +63,7 @@ func (c *Catalog) settingsOnce(ctx context.Context, withNames bool) (Export, err
 		return Export{}, err
 	}
 	for _, dir := range exportDirs {
-		if dir == dirStreams || dir == dirTombstones && !withNames {
+		if dir == dirTombstones {
 			break
 		}
 		items, _, err := readOnce(ctx, c.kv, dir, e.Revision)
@@ -128,8 +125,6 @@ func push[T any](to *[]T, kv kvstore.KeyValue, decode func(kvstore.KeyValue) (T,
 const (
 	exportMagic   = "VARVECAT"
 	exportVersion = 1
-	// MaxExport bounds an encoded export's bytes.
-	MaxExport = 4 << 30
 )
 
 // Encode returns the export's bytes, the same for the same catalog.

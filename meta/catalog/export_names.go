@@ -8,12 +8,6 @@ import (
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
-// SettingsWithoutNames is [Catalog.Settings] without the tombstones and the purges, which can be as many as the
-// streams. They follow by [Tombstones.Each] and [PurgedNames.Each].
-func (c *Catalog) SettingsWithoutNames(ctx context.Context) (Export, error) {
-	return c.settings(ctx, false)
-}
-
 // Each goes through all tombstones as of a revision, as [Streams.Each] does through the streams.
 func (x Tombstones) Each(ctx context.Context, at meta.Revision) iter.Seq2[meta.Tombstone, error] {
 	return eachDecoded(ctx, x.c.kv, dirTombstones, at, decodeTombstone)

@@ -95,16 +95,6 @@ func (c *Catalog) Copy(ctx context.Context, id meta.StorageID) (CopyRow, error) 
 	return c.DataDirs().Get(ctx, id)
 }
 
-// ForgetCopy is [DataDirs.Forget].
-func (c *Catalog) ForgetCopy(ctx context.Context, id meta.StorageID) error {
-	return c.DataDirs().Forget(ctx, id)
-}
-
-// Cuts is [Timelines.Cuts].
-func (c *Catalog) Cuts(ctx context.Context, row ShardRow) ([]Cut, error) {
-	return c.Timelines().Cuts(ctx, row)
-}
-
 // DamagedShards is [DamageNotes.Shards].
 func (c *Catalog) DamagedShards(ctx context.Context) ([]Damage, error) {
 	return c.Damage().Shards(ctx)
@@ -395,11 +385,6 @@ func (c *Catalog) AwaitQuotas(ctx context.Context, after meta.Revision) error {
 	return c.Quotas().Await(ctx, after)
 }
 
-// CountStreams is [Quotas.CountStreams].
-func (c *Catalog) CountStreams(ctx context.Context, namespace string) (uint64, error) {
-	return c.Quotas().CountStreams(ctx, namespace)
-}
-
 // RecentUsage is [Quotas.RecentUsage].
 func (c *Catalog) RecentUsage(ctx context.Context, namespace string) (Usage, error) {
 	return c.Quotas().RecentUsage(ctx, namespace)
@@ -428,11 +413,6 @@ func (c *Catalog) NoteRestoreWrites(ctx context.Context) error {
 // RestoreWrote is [Restore.Wrote].
 func (c *Catalog) RestoreWrote(ctx context.Context) (bool, error) {
 	return c.Restore().Wrote(ctx)
-}
-
-// ImportCut is [Timelines.ImportCut].
-func (c *Catalog) ImportCut(ctx context.Context, row ShardRow, cut Cut) error {
-	return c.Timelines().ImportCut(ctx, row, cut)
 }
 
 // ApplyRetentions is [Retentions.Apply].
@@ -465,16 +445,6 @@ func (c *Catalog) FinishRecovery(ctx context.Context) error {
 	return c.Setbacks().FinishRecovery(ctx)
 }
 
-// Expired is [Retentions.Expired].
-func (c *Catalog) Expired(ctx context.Context, now meta.Micros, limit int) ([]meta.ShardID, error) {
-	return c.Retentions().Expired(ctx, now, limit)
-}
-
-// ExpiredAfter is [Retentions.ExpiredAfter].
-func (c *Catalog) ExpiredAfter(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
-	return c.Retentions().ExpiredAfter(ctx, now, after, limit)
-}
-
 // Timeline is [Timelines.Get].
 func (c *Catalog) Timeline(ctx context.Context, row ShardRow) (meta.Timeline, error) {
 	return c.Timelines().Get(ctx, row)
@@ -493,11 +463,6 @@ func (c *Catalog) TimelinePending(ctx context.Context, row ShardRow) (bool, erro
 // NoteRewoundBy is [Restore.NoteRewoundBy].
 func (c *Catalog) NoteRewoundBy(ctx context.Context, generation uint32) error {
 	return c.Restore().NoteRewoundBy(ctx, generation)
-}
-
-// PutToken is [Tokens.Put].
-func (c *Catalog) PutToken(ctx context.Context, t TokenRow) error {
-	return c.Tokens().Put(ctx, t)
 }
 
 // TokenVersion is [Tokens.Version].
@@ -525,14 +490,9 @@ func (c *Catalog) UndeletedCopies(ctx context.Context, originals []meta.StreamNa
 	return c.Undeletes().Copies(ctx, originals)
 }
 
-// Usage is [Quotas.Usage].
-func (c *Catalog) Usage(ctx context.Context, namespace string) (Usage, error) {
-	return c.Quotas().Usage(ctx, namespace)
-}
-
-// Register is [Brokers.RegisterReplacing].
+// Register is [Brokers.Register].
 func (c *Catalog) Register(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
-	return c.BrokersHandle().RegisterReplacing(ctx, row, ttl)
+	return c.BrokersHandle().Register(ctx, row, ttl)
 }
 
 // Brokers is [Brokers.List].
@@ -552,7 +512,7 @@ func (c *Catalog) Delete(ctx context.Context, n meta.StreamName, incarnation met
 
 // Tombstones is [Tombstones.ListUnfiltered].
 func (c *Catalog) Tombstones(ctx context.Context, namespace, after string, limit int) (rows []meta.Tombstone, next string, err error) {
-	return c.TombstonesHandle().ListUnfiltered(ctx, namespace, after, limit)
+	return c.TombstonesHandle().List(ctx, namespace, "", after, limit)
 }
 
 // TombstonesWithPrefix is [Tombstones.List].
@@ -650,13 +610,6 @@ func (c *Catalog) Hibernate(ctx context.Context, row ShardRow, by meta.Member, b
 	return c.Shards().Hibernate(ctx, row, by, boot, base, end, expiry)
 }
 
-// HibernateBehind is [Shards.HibernateBehind].
-func (c *Catalog) HibernateBehind(
-	ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros, notes []FeedBacklog,
-) (ShardRow, error) {
-	return c.Shards().HibernateBehind(ctx, row, by, boot, base, end, expiry, notes)
-}
-
 // Abandon is [Shards.Abandon].
 func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (ShardRow, error) {
 	return c.Shards().Abandon(ctx, row, a)
@@ -705,11 +658,6 @@ func (c *Catalog) Held(ctx context.Context, b meta.BrokerID, after *meta.ShardID
 // EachHeld is [Shards.EachHeld].
 func (c *Catalog) EachHeld(ctx context.Context, b meta.BrokerID) iter.Seq2[ShardRow, error] {
 	return c.Shards().EachHeld(ctx, b)
-}
-
-// Load is [Shards.Load].
-func (c *Catalog) Load(ctx context.Context, b meta.BrokerID) (leads, holds int, err error) {
-	return c.Shards().Load(ctx, b)
 }
 
 // NoteClosed is [Streams.NoteClosed].
@@ -792,11 +740,6 @@ func (c *Catalog) Namespaces(ctx context.Context, prefix, after string, limit in
 	return c.NamespacesHandle().List(ctx, prefix, after, limit)
 }
 
-// PackPurges is [PackPurges.List].
-func (c *Catalog) PackPurges(ctx context.Context) ([]PackPurge, error) {
-	return c.PackPurgesHandle().List(ctx)
-}
-
 // NotePackPurge is [PackPurges.Note].
 func (c *Catalog) NotePackPurge(ctx context.Context, p Purge) error {
 	return c.PackPurgesHandle().Note(ctx, p)
@@ -808,13 +751,16 @@ func (c *Catalog) EndPackPurges(ctx context.Context, notes []PackPurge) error {
 }
 
 // Purges is [Purges.List].
-func (c *Catalog) Purges(ctx context.Context, after Purge, limit int) ([]Purge, error) {
-	return c.PurgesHandle().List(ctx, after, limit)
-}
-
-// OpenPurges is [Purges.Open].
-func (c *Catalog) OpenPurges(ctx context.Context) ([]PurgeRow, meta.Revision, error) {
-	return c.PurgesHandle().Open(ctx)
+func (c *Catalog) Purges(ctx context.Context, after Purge, limit int) (all []Purge, _ error) {
+	for page, err := range c.PurgesHandle().Pages(ctx, "") {
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range page {
+			all = append(all, row.Purge)
+		}
+	}
+	return all, nil
 }
 
 // WatchPurges is [Purges.Watch].
@@ -828,18 +774,19 @@ func (c *Catalog) FinishPurge(ctx context.Context, row PurgeRow) error {
 }
 
 // PurgeChecks is [Purges.Checks].
-func (c *Catalog) PurgeChecks(ctx context.Context) ([]PurgeRow, error) {
-	return c.PurgesHandle().Checks(ctx)
+func (c *Catalog) PurgeChecks(ctx context.Context) (all []PurgeRow, _ error) {
+	for page, err := range c.PurgesHandle().CheckPages(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page...)
+	}
+	return all, nil
 }
 
 // ReopenPurge is [Purges.Reopen].
 func (c *Catalog) ReopenPurge(ctx context.Context, check PurgeRow) error {
 	return c.PurgesHandle().Reopen(ctx, check)
-}
-
-// EndPurgeCheck is [Purges.EndCheck].
-func (c *Catalog) EndPurgeCheck(ctx context.Context, check PurgeRow) error {
-	return c.PurgesHandle().EndCheck(ctx, check)
 }
 
 // PurgeWhole is [Purges.MakeWhole].
@@ -850,11 +797,6 @@ func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 // PurgeState is [Purges.State].
 func (c *Catalog) PurgeState(ctx context.Context, n meta.StreamName, i meta.Incarnation) (open, whole bool, err error) {
 	return c.PurgesHandle().State(ctx, n, i)
-}
-
-// PurgeDone is [Purges.Done].
-func (c *Catalog) PurgeDone(ctx context.Context, p Purge) error {
-	return c.PurgesHandle().Done(ctx, p)
 }
 
 // PurgePages is [Purges.Pages].

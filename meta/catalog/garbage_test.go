@@ -5,6 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
@@ -51,7 +52,7 @@ func TestPurgeWholeCoversPurgesAndChecks(t *testing.T) {
 	if err := c.PurgesHandle().Again(t.Context(), deleted); err != nil {
 		t.Fatal(err)
 	}
-	before, _, err := c.PurgesHandle().Open(t.Context())
+	before, err := catalogtest.OpenPurges(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,11 +65,11 @@ func TestPurgeWholeCoversPurgesAndChecks(t *testing.T) {
 			t.Fatal(step)
 		}
 	}
-	open, _, err := c.PurgesHandle().Open(t.Context())
+	open, err := catalogtest.OpenPurges(t.Context(), c)
 	if err != nil || len(open) != len(deleted)-1 {
 		t.Fatalf("%d open purges, %v, want %d", len(open), err, len(deleted)-1)
 	}
-	checks, err := c.PurgesHandle().Checks(t.Context())
+	checks, err := catalogtest.PurgeChecks(t.Context(), c)
 	if err != nil || len(checks) != 1 {
 		t.Fatalf("%d checks, %v, want 1", len(checks), err)
 	}

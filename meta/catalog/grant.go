@@ -160,16 +160,11 @@ func (x Shards) ChangeMembers(ctx context.Context, row ShardRow, by meta.Member,
 	return x.write(ctx, row, next, false)
 }
 
-// Hibernate takes the replica set away from a shard whose leader has closed the
-// epoch and put all of it in the bucket: base is that manifest, end the epoch's
-// last LSN, expiry when retention by age wants it awake (0: never). Errors as in Grant.
-func (x Shards) Hibernate(ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros) (ShardRow, error) {
-	return x.HibernateBehind(ctx, row, by, boot, base, end, expiry, nil)
-}
-
-// HibernateBehind is [Shards.Hibernate] that stores notes for the shard's feeds in the same transaction.
-func (x Shards) HibernateBehind(
-	ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros, notes []FeedBacklog,
+// Hibernate takes the replica set away from a shard whose leader has closed the epoch and put all of it in the
+// bucket: base is that manifest, end the epoch's last LSN, and expiry when retention by age must wake it (0: never).
+// The same transaction stores the notes for the shard's feeds. Errors as in Grant.
+func (x Shards) Hibernate(
+	ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros, notes ...FeedBacklog,
 ) (ShardRow, error) {
 	var also []kvstore.Op
 	for _, note := range notes {

@@ -60,16 +60,3 @@ func (x Shards) EachHeld(ctx context.Context, b meta.BrokerID) iter.Seq2[ShardRo
 		}
 	}
 }
-
-// Load counts the shards that a broker leads and holds.
-func (x Shards) Load(ctx context.Context, b meta.BrokerID) (leads, holds int, err error) {
-	for row, err := range x.EachHeld(ctx, b) {
-		if err != nil {
-			return 0, 0, err
-		}
-		if holds++; row.Leader.Broker == b {
-			leads++
-		}
-	}
-	return leads, holds, nil
-}

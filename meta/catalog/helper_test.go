@@ -162,6 +162,12 @@ func export(ctx context.Context, c *catalog.Catalog) (catalog.Export, error) {
 	if err != nil {
 		return e, err
 	}
+	for stone, err := range c.TombstonesHandle().Each(ctx, e.Revision) {
+		if err != nil {
+			return e, err
+		}
+		e.Tombstones = append(e.Tombstones, stone)
+	}
 	for s, err := range c.StreamsHandle().Each(ctx, e.Revision) {
 		if err != nil {
 			return e, err
@@ -169,4 +175,19 @@ func export(ctx context.Context, c *catalog.Catalog) (catalog.Export, error) {
 		e.Streams, e.Shards = append(e.Streams, s.Stream), append(e.Shards, s.Shards...)
 	}
 	return e, nil
+}
+
+// countStreams counts the streams of a namespace by listing them, and so does not rely on the counts of a quota.
+func countStreams(ctx context.Context, c *catalog.Catalog, namespace string) (count uint64, _ error) {
+	for after := ""; ; {
+		rows, next, err := c.StreamsHandle().List(ctx, namespace, "", after, kvstore.MaxPage)
+		if err != nil {
+			return 0, err
+		}
+		count += uint64(len(rows))
+		if next == "" {
+			return count, nil
+		}
+		after = next
+	}
 }

@@ -12,15 +12,6 @@ import (
 // ErrNameInUse says that a running broker with another data directory is registered under the name.
 var ErrNameInUse = errors.New("broker name in use")
 
-// Register is [Brokers.RegisterReplacing] that does not replace the registration of another
-// data directory. It waits for that to expire, as [Brokers.AwaitName] does.
-func (x Brokers) Register(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
-	if err := x.AwaitName(ctx, row.ID, row.Storage, ttl); err != nil {
-		return nil, err
-	}
-	return x.register(ctx, row, ttl, true)
-}
-
 // AwaitName waits until no data directory but own is registered under a broker's name; own is
 // zero for an empty directory. The registration of a broker that has crashed ends with its
 // lease of ttl, which a change of the store's leader starts again. One that outlives two and a

@@ -57,9 +57,6 @@ func decodePackPurge(kv kvstore.KeyValue) (PackPurge, error) {
 	return p, nil
 }
 
-// List lists all notes.
-func (x PackPurges) List(ctx context.Context) ([]PackPurge, error) { return x.withPrefix(ctx, "") }
-
 func (x PackPurges) withPrefix(ctx context.Context, prefix string) (notes []PackPurge, err error) {
 	items, _, err := readAll(ctx, x.c.kv, dirPackPurges+prefix)
 	for i := 0; i < len(items) && err == nil; i++ {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -114,7 +115,7 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	before, err := c.PackPurgesHandle().List(ctx)
+	before, err := catalogtest.PackPurges(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +127,7 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 	if err := errors.Join(c.PackPurgesHandle().Note(ctx, catalog.Purge{Stream: name("app"), Incarnation: 5}), c.PackPurgesHandle().End(ctx, before)); err != nil {
 		t.Fatal(err)
 	}
-	notes, err := c.PackPurgesHandle().List(ctx)
+	notes, err := catalogtest.PackPurges(ctx, c)
 	if err != nil || len(notes) != 3 {
 		t.Fatalf("notes = %+v, %v; want 3", notes, err)
 	}
@@ -138,7 +139,7 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 	if err := c.PackPurgesHandle().End(ctx, notes); err != nil {
 		t.Fatal(err)
 	}
-	if notes, err = c.PackPurgesHandle().List(ctx); err != nil || len(notes) > 0 {
+	if notes, err = catalogtest.PackPurges(ctx, c); err != nil || len(notes) > 0 {
 		t.Errorf("notes after the end = %+v, %v; want none", notes, err)
 	}
 }

@@ -44,7 +44,7 @@ func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
 				packAll()
 				pages := storedKeys(t, kv, "pages/tombstones")
 				c = damage(t, kv, change(pages[position*(len(pages)-1)/2]))
-				_, _, err := c.TombstonesHandle().ListUnfiltered(t.Context(), "logs", "", 0)
+				_, _, err := c.TombstonesHandle().List(t.Context(), "logs", "", "", 0)
 				if !errors.Is(err, meta.ErrCorrupt) || !strings.Contains(err.Error(), `from "tombstones/`) || !strings.Contains(err.Error(), "varve restore") {
 					t.Errorf("the listing ended with %v, want the damaged range and the way to recover", err)
 				}

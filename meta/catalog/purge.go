@@ -32,28 +32,6 @@ func purgeKey(n meta.StreamName, i meta.Incarnation) string {
 	return dirPurges + n.Escaped() + "/" + meta.Hex(i)
 }
 
-// List lists what is left to purge, in key order, from the first one after
-// `after` (the zero Purge: from the start), at most limit (0 means 1,000).
-func (x Purges) List(ctx context.Context, after Purge, limit int) ([]Purge, error) {
-	from := ""
-	if after != (Purge{}) {
-		from = strings.TrimPrefix(purgeKey(after.Stream, after.Incarnation), dirPurges)
-	}
-	items, _, err := x.c.list(ctx, dirPurges, "", from, limit)
-	if err != nil {
-		return nil, err
-	}
-	var rows []Purge
-	for _, kv := range items {
-		row, err := decodePurge(dirPurges, kv)
-		if err != nil {
-			return nil, err
-		}
-		rows = append(rows, row.Purge)
-	}
-	return rows, nil
-}
-
 // PurgeRow is a purge as it is stored.
 type PurgeRow struct {
 	Purge
@@ -77,23 +55,6 @@ func decodePurge(dir string, kv kvstore.KeyValue) (row PurgeRow, err error) {
 	whole, err := decodeNumber(kv)
 	row.Whole = whole == purgeWhole
 	return row, err
-}
-
-// Open returns every purge that is not finished, and the revision of that list.
-func (x Purges) Open(ctx context.Context) ([]PurgeRow, meta.Revision, error) {
-	return x.rows(ctx, dirPurges)
-}
-
-func (x Purges) rows(ctx context.Context, dir string) ([]PurgeRow, meta.Revision, error) {
-	items, at, err := readAll(ctx, x.c.kv, dir)
-	rows := make([]PurgeRow, len(items))
-	for i := 0; i < len(items) && err == nil; i++ {
-		rows[i], err = decodePurge(dir, items[i])
-	}
-	if err != nil {
-		return nil, 0, err
-	}
-	return rows, at, nil
 }
 
 // Watch calls opened whenever a purge is opened or changed after a revision. It
@@ -131,33 +92,21 @@ func (x Purges) Finish(ctx context.Context, row PurgeRow) error {
 	return x.move(ctx, row, purgeKey(row.Stream, row.Incarnation), purgeCheckKey(row.Purge))
 }
 
-// Checks returns the finished purges that are still to be checked.
-func (x Purges) Checks(ctx context.Context) ([]PurgeRow, error) {
-	rows, _, err := x.rows(ctx, dirPurgeChecks)
-	return rows, err
-}
-
 // Reopen turns a check back into an open purge, unless it was changed since it was read.
 func (x Purges) Reopen(ctx context.Context, check PurgeRow) error {
 	return x.move(ctx, check, purgeCheckKey(check.Purge), purgeKey(check.Stream, check.Incarnation))
 }
 
-// EndCheck removes a check, unless it was changed since it was read.
-func (x Purges) EndCheck(ctx context.Context, check PurgeRow) error {
-	return x.move(ctx, check, purgeCheckKey(check.Purge), "")
-}
-
-// move deletes the key from, if it is as the row was read, and writes the key to, if one is given.
+// move deletes the key from, if it is as the row was read, and writes the key to.
 func (x Purges) move(ctx context.Context, row PurgeRow, from, to string) error {
 	value := encodeNumber(uint64(Level))
 	if row.Whole {
 		value = encodeNumber(purgeWhole)
 	}
-	t := kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.CompareMod, Key: from, Revision: row.Revision}}, Then: []kvstore.Op{{Key: from, Delete: true}}}
-	if to != "" {
-		t.Then = append(t.Then, kvstore.Op{Key: to, Value: value})
-	}
-	_, err := x.c.commit(ctx, t)
+	_, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   []kvstore.Compare{{Kind: kvstore.CompareMod, Key: from, Revision: row.Revision}},
+		Then: []kvstore.Op{{Key: from, Delete: true}, {Key: to, Value: value}},
+	})
 	return err
 }
 
@@ -224,14 +173,4 @@ func (x Purges) State(ctx context.Context, n meta.StreamName, i meta.Incarnation
 	}
 	notes, err := x.c.PackPurgesHandle().withPrefix(ctx, n.Escaped()+"/"+meta.Hex(i))
 	return open, whole || slices.ContainsFunc(notes, func(p PackPurge) bool { return p.Whole }), err
-}
-
-// Done says that nothing of a deleted incarnation is left in the bucket and
-// that its tombstone object is there.
-func (x Purges) Done(ctx context.Context, p Purge) error {
-	_, err := change(ctx, x.c, "finish the purge of "+p.Stream.String(), func() (struct{}, error) {
-		_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: purgeKey(p.Stream, p.Incarnation), Delete: true}}})
-		return struct{}{}, err
-	})
-	return err
 }

@@ -61,7 +61,7 @@ func (x Purges) FinishAll(ctx context.Context, rows []PurgeRow) error {
 	})
 }
 
-// EndChecks is [Purges.EndCheck] for many rows.
+// EndChecks removes checks, except those that were changed since they were read.
 func (x Purges) EndChecks(ctx context.Context, checks []PurgeRow) error {
 	return x.remove(ctx, dirPurgeChecks, checks, func(*kvstore.Transaction, PurgeRow, map[string]kvstore.KeyValue) {})
 }

@@ -160,15 +160,3 @@ func (x Quotas) Await(ctx context.Context, after meta.Revision) error {
 		}
 	}
 }
-
-// CountStreams returns the number of streams of a namespace. It reads all of their rows.
-func (x Quotas) CountStreams(ctx context.Context, namespace string) (uint64, error) {
-	var n uint64
-	for r := (kvstore.RangeRequest{Prefix: dirStreams + namespace + "/", Limit: 1000}); ; {
-		p, err := x.c.kv.Range(ctx, r)
-		if n += uint64(len(p.Items)); err != nil || !p.More {
-			return n, err
-		}
-		r.Revision, r.After = p.Revision, p.Items[len(p.Items)-1].Key
-	}
-}

@@ -36,7 +36,7 @@ func TestStreamQuotaIsExact(t *testing.T) {
 				})
 			}
 			creators.Wait()
-			if got, err := c.Quotas().CountStreams(t.Context(), "logs"); got != want || err != nil {
+			if got, err := countStreams(t.Context(), c, "logs"); got != want || err != nil {
 				t.Fatalf("%d streams (%v), want %d", got, err, want)
 			}
 		}
@@ -102,7 +102,7 @@ func TestQuotasOnShardsAndNames(t *testing.T) {
 	step("a delete", false, err)
 	step("a third name", true, create("c", 1))
 	step("a deleted name", false, create("a", 1))
-	if u, err := c.Quotas().Usage(ctx, "logs"); err != nil || u.Streams != 2 || u.Shards != 3 || u.Names != 2 {
+	if u, err := c.Quotas().RecentUsage(ctx, "logs"); err != nil || u.Streams != 2 || u.Shards != 3 || u.Names != 2 {
 		t.Errorf("usage = %+v (error %v), want 2 streams, 3 shards and 2 names", u, err)
 	}
 }

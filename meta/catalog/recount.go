@@ -275,7 +275,7 @@ func (x rowCounts) confirm(namespace string, l countedLimit, count uint64) error
 	return nil
 }
 
-// RecentUsage is [Quotas.Usage] that reads at most 10,000 rows of each kind. For a larger namespace it returns the
+// RecentUsage counts what a namespace has, and reads at most 10,000 rows of each kind. For a larger namespace it returns the
 // result of the last count in the background, and a [*meta.Throttled] until there is one.
 func (x Quotas) RecentUsage(ctx context.Context, namespace string) (Usage, error) {
 	last := x.c.creations.recounts.get(namespace)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
@@ -182,7 +183,7 @@ func TestRivalRecountsKeepALimitExact(t *testing.T) {
 		if extra := n.fill(n.c); extra != 0 {
 			n.Errorf("created %d streams beyond the limit", extra)
 		}
-		if got, err := n.c.Quotas().CountStreams(n.ctx, "logs"); err != nil || got != limit {
+		if got, err := countStreams(n.ctx, n.c, "logs"); err != nil || got != limit {
 			n.Errorf("the namespace has %d streams (error %v), want %d", got, err, limit)
 		}
 	})
@@ -249,7 +250,7 @@ func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
 	if got := kv.inRequests.Load(); got > 100 {
 		t.Errorf("the purge read %d rows, want at most 100", got)
 	}
-	all, err := c.PackPurgesHandle().List(ctx)
+	all, err := catalogtest.PackPurges(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}

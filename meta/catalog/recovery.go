@@ -135,12 +135,5 @@ func (x Restore) Wrote(ctx context.Context) (bool, error) {
 	return wrote, err
 }
 
-// ImportCut records what a restored shard shares with an earlier lineage, where its base does not tell.
-//
-// Deprecated: Use [Timelines.Import].
-func (x Timelines) ImportCut(ctx context.Context, row ShardRow, cut Cut) error {
-	return x.c.write(ctx, ShardTimeline{row.ID, meta.Timeline{Lineage: row.Lineage, Forks: []meta.Fork{{Lineage: cut.Lineage, Next: cut.Next}}}}.put())
-}
-
 // storedText bounds a message, and makes it valid UTF-8 so that its encoding is canonical.
 func storedText(s string) string { return strings.ToValidUTF8(s[:min(len(s), 2000)], "?") }

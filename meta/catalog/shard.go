@@ -115,30 +115,6 @@ func (s ShardRow) MayForget(lineage meta.Lineage, promise meta.Epoch, mark meta.
 	return s.Epoch > 0 && s.Lineage >= lineage && led > promise && end >= mark
 }
 
-// Route is what a broker holds of a name: the answer to "which is the newer".
-type Route struct {
-	Incarnation meta.Incarnation
-	Lineage     meta.Lineage
-	Epoch       meta.Epoch
-}
-
-// Compare orders routes by incarnation, then lineage, then epoch.
-func (r Route) Compare(o Route) int {
-	return cmp.Or(cmp.Compare(r.Incarnation, o.Incarnation), cmp.Compare(r.Lineage, o.Lineage), cmp.Compare(r.Epoch, o.Epoch))
-}
-
-// Takes reports whether a holder of r, with the name deleted through dead, moves
-// to o: never to a lower incarnation, never to one a tombstone covers, and within
-// one incarnation only forward.
-func (r Route) Takes(o Route, dead meta.Incarnation) bool {
-	return o.Incarnation > dead && o.Compare(r) >= 0
-}
-
-// Route is the row's place in that order.
-func (s ShardRow) Route() Route {
-	return Route{Incarnation: s.ID.Incarnation, Lineage: s.Lineage, Epoch: s.Epoch}
-}
-
 // rewrite is the operations that turn one shard row into the next: the row, the copy for
 // each member's broker, and when it has to be woken. from is nil for a new row, to for a removal.
 func rewrite(from, to *ShardRow, keepIndex bool) []kvstore.Op {
@@ -188,16 +164,9 @@ func expiry(from, to *ShardRow) (ops []kvstore.Op) {
 	return ops
 }
 
-// Expired lists hibernating shards whose records retention lets go by now, those that wait
-// longest first, at most limit.
-func (x Retentions) Expired(ctx context.Context, now meta.Micros, limit int) ([]meta.ShardID, error) {
-	due, _, err := x.ExpiredAfter(ctx, now, "", limit)
-	return due, err
-}
-
-// ExpiredAfter is [Retentions.Expired] for a list of any length. After is "" for the first page, and then the next of the
-// previous call. That is "" once the list has ended.
-func (x Retentions) ExpiredAfter(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
+// Expired lists up to limit hibernating shards that have records to remove by now, those that have waited longest first.
+// After is "" for the first page, and then the next of the previous call. That is "" once the list has ended.
+func (x Retentions) Expired(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
 	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirExpiries, After: after, Limit: limit})
 	if err != nil {
 		return nil, "", err

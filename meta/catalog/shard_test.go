@@ -12,33 +12,6 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 )
 
-// Rows: N3, N9
-func TestN9_N3_RoutesOnlyGoForward(t *testing.T) {
-	r := func(i, l, e uint64) catalog.Route {
-		return catalog.Route{Incarnation: meta.Incarnation(i), Lineage: meta.Lineage(l), Epoch: meta.Epoch(e)}
-	}
-	for _, c := range []struct {
-		holds, offered catalog.Route
-		dead           meta.Incarnation
-		want           bool
-	}{
-		{r(1, 1, 9), r(2, 1, 1), 0, true},
-		{r(2, 1, 1), r(1, 1, 10), 0, false},
-		{r(7, 1, 1), r(5, 1, 99), 0, false},
-		{r(7, 1, 1), r(8, 1, 1), 8, false}, // a tombstone covers it
-		{r(7, 1, 1), r(8, 1, 1), 7, true},
-		{r(1, 1, 9), r(1, 2, 1), 0, true}, // the lineage stands before the epoch
-		{r(1, 2, 1), r(1, 1, 9), 0, false},
-		{r(1, 1, 9), r(1, 1, 9), 0, true}, // the same again
-		{r(1, 1, 9), r(1, 1, 8), 0, false},
-		{catalog.Route{}, r(5, 1, 1), 5, false},
-	} {
-		if got := c.holds.Takes(c.offered, c.dead); got != c.want {
-			t.Errorf("holding %v, offered %v, deleted to %d: %v, want %v", c.holds, c.offered, c.dead, got, c.want)
-		}
-	}
-}
-
 // Rows: N4
 func TestN4_OnlyALaterRowLetsACopyBeForgotten(t *testing.T) {
 	row := catalog.ShardRow{State: catalog.ShardHibernating, Lineage: 2, Epoch: 5, End: 100}
@@ -71,7 +44,7 @@ func TestE25_GrantCopiesMembersVerbatim(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{})
 		before := grant(t, c, create(t, c, "a"), "b1", "b2", "b3")
 		other := member("other")
-		if _, err := c.BrokersHandle().RegisterReplacing(t.Context(), catalog.BrokerRow{ID: "b2", Storage: other.Storage, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl); err != nil {
+		if _, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: other.Storage, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl); err != nil {
 			t.Fatal(err)
 		}
 		d := reopen(t, kv, catalog.Options{Twins: twins})
@@ -129,11 +102,11 @@ func TestE24_AGrantToABootThatIsGone(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		row := grant(t, c, create(t, c, "a"), "b1", "b2")
-		first, err := c.BrokersHandle().RegisterReplacing(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 1, Boot: 8, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+		first, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 1, Boot: 8, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		second, err := c.BrokersHandle().RegisterReplacing(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 2, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+		second, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 2, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 		if err != nil {
 			t.Fatal(err)
 		}

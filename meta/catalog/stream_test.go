@@ -155,7 +155,7 @@ func TestN7_OneTombstoneForever(t *testing.T) {
 			last = create(t, c, "a/b").Incarnation
 			remove(t, c, "a/b")
 		}
-		stones, next, err := c.TombstonesHandle().ListUnfiltered(t.Context(), "logs", "", 0)
+		stones, next, err := c.TombstonesHandle().List(t.Context(), "logs", "", "", 0)
 		want := []meta.Tombstone{{Stream: name("a/b"), Through: last}}
 		if err != nil || next != "" || cmp.Diff(want, stones) != "" {
 			t.Errorf("tombstones %v, want %v (%v)", stones, want, err)

@@ -51,18 +51,6 @@ func decodeToken(kv kvstore.KeyValue) (TokenRow, error) {
 	return w.TokenRow, err
 }
 
-// Put writes a token's row, over one of the same id.
-func (x Tokens) Put(ctx context.Context, t TokenRow) error {
-	if err := meta.ValidateNamespace(t.ID); err != nil {
-		return meta.Invalidf("token id: %w", err)
-	}
-	_, err := change(ctx, x.c, "write token "+t.ID, func() (struct{}, error) {
-		_, err := x.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
-		return struct{}{}, err
-	})
-	return err
-}
-
 // List lists all tokens by id.
 func (x Tokens) List(ctx context.Context) ([]TokenRow, error) {
 	items, _, err := readAll(ctx, x.c.kv, dirTokens)

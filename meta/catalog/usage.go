@@ -20,11 +20,6 @@ type Usage struct {
 	Bytes                          uint64 // About the size of the rows, without the copies for each replica.
 }
 
-// Usage reads all rows of a namespace.
-func (x Quotas) Usage(ctx context.Context, namespace string) (Usage, error) {
-	return rowCounter{kv: x.c.kv}.countAll(ctx, namespace)
-}
-
 // countedLimit is a limit on rows. While it is set, a key holds a number that is at least their
 // count. Creations raise it, and deletions leave it alone, except as [rowCounts.release] says.
 type countedLimit struct {

@@ -104,7 +104,7 @@ var rooms = []room{
 	{path: "services/internal/feature/feed", may: []string{"meta", "meta/catalog", "meta/entry", "sdk/batch", "services/internal/feature/queue", "services/internal/replica", "services/internal/base/run", "services/internal/storage/reader"}, tests: belowBroker},
 	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/recovery/outdated", "services/internal/feature/feed", "services/internal/storage/tombstone", "services/internal/feature/transaction", "services/internal/recovery/scrub", "services/internal/storage/expiry", "services/internal/feature/queue", "services/internal/storage/archive", "services/internal/storage/repack", "services/internal/base/limit/credit", "services/internal/storage/gc", "services/internal/storage/repair", "services/internal/base/ttlcache", "services/internal/storage/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/cluster/control"})},
 	{path: "services/internal/cluster/control", may: lower, tests: fakes},
-	{path: "services/servicetest/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/storage/archive", "services/internal/cluster/control"})},
+	{path: "services/servicetest/brokertest", may: slices.Concat(inBroker, recovering, []string{"meta/catalog/catalogtest", "services/internal/storage/archive", "services/internal/cluster/control"})},
 
 	{path: "services/internal/base/problem"},
 	{path: "services/internal/api/health", may: []string{"services/internal/cluster/fitness", "services/internal/feature/feed", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
@@ -208,7 +208,7 @@ const textFiles = "sdk/textfile"
 var serviceTools = []string{"services/internal/base/problem", "services/internal/base/limit/fill", "services/internal/base/limit/memory", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
-var tools = []string{"infra/testkit/middlebox", "infra/testkit/loopback", "infra/testkit/leak", "infra/testkit/golden", "loadtest/cluster"}
+var tools = []string{"meta/catalog/catalogtest", "infra/testkit/middlebox", "infra/testkit/loopback", "infra/testkit/leak", "infra/testkit/golden", "loadtest/cluster"}
 
 // catalogTypes declare types and errors of the catalog's API. A package that may import the catalog may import them too.
 var catalogTypes = []string{"meta/kvstore", "meta/catalog/paged"}

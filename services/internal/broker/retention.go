@@ -65,7 +65,7 @@ func (b *Broker) wakeExpired(ctx context.Context) (due int, _ error) {
 		if suspended != nil {
 			return due, nil
 		}
-		shards, next, err := b.opts.Catalog.Retentions().ExpiredAfter(ctx, now, after, expiredPage)
+		shards, next, err := b.opts.Catalog.Retentions().Expired(ctx, now, after, expiredPage)
 		if err != nil {
 			return due, fmt.Errorf("looking for hibernating shards with expired records: %w", err)
 		}

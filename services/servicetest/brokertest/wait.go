@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -109,7 +110,7 @@ func AwaitTrim(n *servicetest.Node, limit time.Duration, id meta.ShardID, start 
 func AwaitPurges(n *servicetest.Node, limit time.Duration) {
 	n.T.Helper()
 	Await(n.T, limit, "every purge to end", func() bool {
-		open, err := n.Catalog.PurgesHandle().List(n.T.Context(), catalog.Purge{}, 0)
+		open, err := catalogtest.OpenPurges(n.T.Context(), n.Catalog)
 		return err == nil && len(open) == 0
 	})
 }

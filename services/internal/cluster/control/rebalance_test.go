@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/services/internal/cluster/control"
 )
 
@@ -43,7 +44,7 @@ func grow(t *testing.T, rate float64, replicas int) *grown {
 func (g *grown) expectAfter(wait time.Duration, least, most int) (leads int) {
 	g.t.Helper()
 	time.Sleep(wait)
-	leads, holds, err := g.cat.Shards().Load(g.t.Context(), "b4")
+	leads, holds, err := catalogtest.Load(g.t.Context(), g.cat, "b4")
 	if err != nil || holds < least || holds > most {
 		g.t.Fatalf("the new broker holds %d replicas (error %v), want %d to %d", holds, err, least, most)
 	}

@@ -23,13 +23,14 @@ const lease = 3 * time.Second
 // world is a cluster of brokers that do nothing but be registered. It lives in a
 // synctest bubble.
 type world struct {
-	t     *testing.T
-	kv    *memkv.Store
-	calls *counted
-	cat   *catalog.Catalog
-	opt   control.Options
-	boots meta.BootNonce
-	tasks sync.WaitGroup
+	t        *testing.T
+	kv       *memkv.Store
+	calls    *counted
+	cat      *catalog.Catalog
+	opt      control.Options
+	boots    meta.BootNonce
+	sessions map[meta.BrokerID]*catalog.Session // The last one of each broker.
+	tasks    sync.WaitGroup
 }
 
 // node is one broker's process.
@@ -42,7 +43,7 @@ type node struct {
 
 func newWorld(t *testing.T, opt control.Options) *world {
 	kv := memkv.New(memkv.Options{})
-	w := &world{t: t, kv: kv, calls: &counted{KV: kv}, opt: opt}
+	w := &world{sessions: map[meta.BrokerID]*catalog.Session{}, t: t, kv: kv, calls: &counted{KV: kv}, opt: opt}
 	if _, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: catalog.Level}); err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +86,20 @@ func (w *world) start(row catalog.BrokerRow) *node {
 	w.t.Helper()
 	w.boots++
 	row.Boot, row.Start = w.boots, uint64(w.boots)
-	s, err := w.cat.BrokersHandle().RegisterReplacing(w.t.Context(), row, lease)
+	if old := w.sessions[row.ID]; old != nil && old.Row.Storage != row.Storage {
+		// Another data directory gets the name only after the registration has ended. The test does not wait for the lease.
+		if err := old.End(w.t.Context()); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	s, err := w.cat.BrokersHandle().Register(w.t.Context(), row, lease)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	w.sessions[row.ID] = s
 	ctx, cancel := context.WithCancel(context.Background())
 	w.t.Cleanup(cancel)
-	own := *s
-	w.every(ctx, lease/3, func() { _ = own.Renew(ctx) })
+	w.every(ctx, lease/3, func() { _ = s.Renew(ctx) })
 	stop := func() {
 		cancel()
 		// The store does not end a lease by itself. Only the lease of a stopped broker can run out.
@@ -118,7 +125,7 @@ func (n *node) control(cat *catalog.Catalog) {
 	renewing := n.stop
 	n.stop = func() { cancel(); renewing() }
 	n.w.t.Cleanup(cancel)
-	controller := control.New(opt) // It copies the session, which drain changes.
+	controller := control.New(opt)
 	n.w.tasks.Go(func() {
 		if err := controller.Run(ctx); err != nil && !errors.Is(err, kvstore.ErrLease) {
 			n.w.t.Errorf("controller on %s: %v", n.row.ID, err)
@@ -129,9 +136,7 @@ func (n *node) control(cat *catalog.Catalog) {
 // drain says whether the broker is about to go.
 func (n *node) drain(going bool) {
 	n.w.t.Helper()
-	row := n.session.Row
-	row.Draining = going
-	if err := n.session.Update(n.w.t.Context(), row); err != nil {
+	if _, err := n.w.cat.BrokersHandle().Drain(n.w.t.Context(), n.row.ID, going); err != nil {
 		n.w.t.Fatal(err)
 	}
 }

@@ -64,7 +64,7 @@ func Adopt(
 			return nil, nil, cmp.Or(err, meta.Errorf(meta.ErrExists, "stream %s cannot be adopted, because a new stream has its name", l.Name))
 		}
 	}
-	settings, err := cat.SettingsWithoutNames(ctx)
+	settings, err := cat.Settings(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -21,7 +21,7 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 		return row, err
 	}
 	atomic := s.fixCuts(ctx, row.ID)
-	settings, err := s.opts.Catalog.SettingsWithoutNames(ctx)
+	settings, err := s.opts.Catalog.Settings(ctx)
 	if err != nil {
 		return row, err
 	}

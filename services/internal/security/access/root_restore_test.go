@@ -17,10 +17,12 @@ func brokerWithTokens(t *testing.T, rows []catalog.TokenRow) *testBroker {
 	succeeds(t, err)
 	c, err := catalog.Open(t.Context(), store, catalog.Options{})
 	succeeds(t, err)
+	var restored catalog.Export
 	for _, row := range rows {
 		row.Disabled = true
-		succeeds(t, c.Tokens().Put(t.Context(), row))
+		restored.Tokens = append(restored.Tokens, row)
 	}
+	succeeds(t, c.Restore().Import(t.Context(), restored))
 	return openBroker(t, store)
 }
 

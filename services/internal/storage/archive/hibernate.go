@@ -193,7 +193,7 @@ func (r *round) hibernateClosed(ctx context.Context) (catalog.ShardRow, error) {
 	if err := o.Collector.Hibernating(ctx, r.id); err != nil {
 		return row, err
 	}
-	next, err := o.Catalog.Shards().HibernateBehind(ctx, row, o.Self, o.Boot, base, st.Last, expiry, notes)
+	next, err := o.Catalog.Shards().Hibernate(ctx, row, o.Self, o.Boot, base, st.Last, expiry, notes...)
 	if errors.Is(err, meta.ErrUnknown) {
 		var outcome catalog.Outcome
 		if outcome, next, err = o.Catalog.Shards().Settle(ctx, row, next); err == nil && outcome != catalog.Landed {

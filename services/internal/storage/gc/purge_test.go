@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/tiering"
@@ -227,7 +228,7 @@ func TestALongListOfFinishedPurgesIsChecked(t *testing.T) {
 		r.deleteStreams("s", 1, 1)
 		time.Sleep(time.Hour)
 		r.wantObjects("streams/", 0)
-		if left, err := r.catalog.PurgesHandle().Checks(t.Context()); err != nil || len(left) != 0 {
+		if left, err := catalogtest.PurgeChecks(t.Context(), r.catalog); err != nil || len(left) != 0 {
 			t.Errorf("%d checks are left after an hour (error: %v), want none", len(left), err)
 		}
 	})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
@@ -253,7 +254,7 @@ func (w *world) wantErased(s *shard) {
 
 func (w *world) notes() []catalog.PackPurge {
 	w.Helper()
-	notes, err := w.catalog.PackPurgesHandle().List(w.Context())
+	notes, err := catalogtest.PackPurges(w.Context(), w.catalog)
 	w.must(err)
 	return notes
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -99,7 +100,7 @@ func AwaitTrim(n *nodetest.Node, limit time.Duration, id meta.ShardID, start met
 func AwaitPurges(n *nodetest.Node, limit time.Duration) {
 	n.Cluster().T.Helper()
 	Await(n.Cluster().T, limit, "every purge to end", func() bool {
-		open, err := n.Catalog.PurgesHandle().List(n.Cluster().T.Context(), catalog.Purge{}, 0)
+		open, err := catalogtest.OpenPurges(n.Cluster().T.Context(), n.Catalog)
 		return err == nil && len(open) == 0
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/node"
 )
@@ -83,7 +83,7 @@ func purging(create func(w *world, n int) []meta.ShardID) func(*world) {
 			}
 			w.Advance(erasureBegins)
 		})
-		open, err := w.Any().Catalog.PurgesHandle().List(w.ctx, catalog.Purge{}, 0)
+		open, err := catalogtest.OpenPurges(w.ctx, w.Any().Catalog)
 		w.Must(err)
 		if len(open) > 0 {
 			w.T.Errorf("open purges after the measurement = %d, want 0", len(open))

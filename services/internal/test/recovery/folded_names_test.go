@@ -118,7 +118,7 @@ func TestAFoldedNameKeepsItsPromises(t *testing.T) {
 		awaitFold(c)
 		wantDeleted(t, c.Any(), old)
 		wantAnswer(t, c.Any(), "CatalogService/GetStream", `{"stream":"t/gone"}`, "NOT_FOUND")
-		if usage, err := c.Any().Catalog.Quotas().Usage(t.Context(), "t"); err != nil || usage.Names != 1 {
+		if usage, err := c.Any().Catalog.Quotas().RecentUsage(t.Context(), "t"); err != nil || usage.Names != 1 {
 			t.Errorf("the namespace uses %d names (error %v), want 1", usage.Names, err)
 		}
 		c.Append(older, "alive")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -53,7 +54,7 @@ func TestStatusKeepsExactCountsWithoutReadingEveryRow(t *testing.T) {
 			t.Errorf("%d shards are healthy after listing %d rows, want 1026 after a few", healthy, listed.Load())
 		}
 		for _, p := range placements {
-			leads, _, err := c.Any().Catalog.Shards().Load(t.Context(), p.Row.Leader.Broker)
+			leads, _, err := catalogtest.Load(t.Context(), c.Any().Catalog, p.Row.Leader.Broker)
 			if err != nil || p.Shards != leads {
 				t.Errorf("the census has %d shards led by %s, want %d (%v)", p.Shards, p.Row.Leader.Broker, leads, err)
 			}

@@ -137,7 +137,7 @@ func TestAnIdleShardIsCompactedOnTimeAndThenCostsNothing(t *testing.T) {
 				c.same("after the delete retention", c.offsets("a/b"), 2)
 				c.Within(time.Hour, "only the last output is left", func() bool { return len(c.Keys("streams/a/")) == 1 })
 				c.Settle()
-				due, err := c.Any().Catalog.Retentions().Expired(t.Context(), 1<<62, 10)
+				due, _, err := c.Any().Catalog.Retentions().Expired(t.Context(), 1<<62, "", 10)
 				if _, timers := c.Any().Broker.Archiver().Timers(); err != nil || timers > 0 || len(due) > 0 {
 					t.Errorf("%d timers and %d wake-up times are left (error %v), want none", timers, len(due), err)
 				}
