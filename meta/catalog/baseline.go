@@ -20,9 +20,6 @@ const keyBaselineSnapshot = "baseline-snapshot"
 // Baseline raises the catalog of an earlier release to [BaselineLevel].
 type Baseline struct{ c *Catalog }
 
-// Baseline returns the handle for the upgrade from a lower format level.
-func (c *Catalog) Baseline() Baseline { return Baseline{c} }
-
 // EarlierBrokers is the refusal of [Baseline.Finalize] while brokers that lack one of its features are registered.
 type EarlierBrokers struct{ Brokers []meta.BrokerID }
 
@@ -41,7 +38,7 @@ func (b Baseline) Missing() []string {
 
 // Check returns an [*EarlierBrokers] if [Baseline.Finalize] would be refused now. It changes nothing in the store.
 func (b Baseline) Check(ctx context.Context) error {
-	if err := b.c.loadFeatures(ctx); err != nil {
+	if err := b.c.Features().load(ctx); err != nil {
 		return err
 	}
 	brokers, err := b.c.BrokersHandle().List(ctx)
@@ -89,7 +86,7 @@ func (b Baseline) Finalize(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.c.loadFeatures(ctx)
+	return b.c.Features().load(ctx)
 }
 
 // NeedsSnapshot reports whether no snapshot has been kept since [Baseline.Finalize] changed the catalog.

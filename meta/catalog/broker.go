@@ -65,7 +65,7 @@ func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease kvstore.
 	if err != nil {
 		return row, err
 	}
-	if err := x.c.lacksFeature(ctx, row); err != nil {
+	if err := x.c.Features().checkBroker(ctx, row); err != nil {
 		return row, err
 	}
 	kv, found, _, err := x.c.kv.Get(ctx, brokerKey(row.ID))

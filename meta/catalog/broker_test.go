@@ -153,17 +153,17 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, feature := range []string{"merge", "two"} {
-			if err := c.FinalizeFeature(ctx, feature); !errors.Is(err, meta.ErrInvalid) || !strings.Contains(err.Error(), "on old:") {
+			if err := c.Features().Finalize(ctx, feature); !errors.Is(err, meta.ErrInvalid) || !strings.Contains(err.Error(), "on old:") {
 				t.Errorf("%s with a broker that lacks it: %v", feature, err)
 			}
 		}
-		if err := c.FinalizeFeature(ctx, "mrege"); !errors.Is(err, meta.ErrNotFound) {
+		if err := c.Features().Finalize(ctx, "mrege"); !errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("a feature that nobody has: %v", err)
 		}
 		if err := old.End(ctx); err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(c.FinalizeFeature(ctx, "merge"), c.FinalizeFeature(ctx, "two"), c.FinalizeFeature(ctx, "two")); err != nil {
+		if err := errors.Join(c.Features().Finalize(ctx, "merge"), c.Features().Finalize(ctx, "two"), c.Features().Finalize(ctx, "two")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.BrokersHandle().Register(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
@@ -184,7 +184,7 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 				t.Error(err)
 			}
 		}}, catalog.Options{Features: map[string]uint16{"merge": 1}})
-		if err := d.FinalizeFeature(t.Context(), "merge"); !errors.Is(err, meta.ErrInvalid) {
+		if err := d.Features().Finalize(t.Context(), "merge"); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("%v", err)
 		}
 	})
@@ -196,7 +196,7 @@ const nextLevel = catalog.LatestLevel + 1
 var two = map[string]uint16{"two": nextLevel}
 
 func finalize(t *testing.T, kv kvstore.KV) error {
-	return reopen(t, kv, catalog.Options{Features: two}).FinalizeFeature(t.Context(), "two")
+	return reopen(t, kv, catalog.Options{Features: two}).Features().Finalize(t.Context(), "two")
 }
 
 // Rows: U2. Writers that know the new level go on by it, whether or not what they write
@@ -204,7 +204,7 @@ func finalize(t *testing.T, kv kvstore.KV) error {
 func TestU2_WritersThatKnowTheLevelGoOn(t *testing.T) {
 	for what, write := range map[string]func(ctx context.Context, c *catalog.Catalog, row catalog.ShardRow) error{
 		"create": func(ctx context.Context, c *catalog.Catalog, _ catalog.ShardRow) error {
-			_, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name("b")})
+			_, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: name("b")})
 			return err
 		},
 		"grant": func(ctx context.Context, c *catalog.Catalog, row catalog.ShardRow) error {
@@ -252,20 +252,20 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 			t.Fatal(err)
 		}
 		errs := make(map[string]error)
-		_, errs["namespace"] = old.NamespacesHandle().Create(ctx, "x", catalog.NamespaceConfig{}, "")
-		_, errs["update namespace"] = old.NamespacesHandle().Update(ctx, "logs", catalog.NamespaceConfig{Shards: 2}, 0)
-		_, _, errs["create"] = old.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name("c")})
-		_, errs["update"] = old.StreamsHandle().Update(ctx, name("a"), catalog.StreamConfig{ProducersMax: 5}, 0)
+		_, errs["namespace"] = old.Namespaces().Create(ctx, "x", catalog.NamespaceConfig{}, "")
+		_, errs["update namespace"] = old.Namespaces().Update(ctx, "logs", catalog.NamespaceConfig{Shards: 2}, 0)
+		_, _, errs["create"] = old.Streams().Create(ctx, catalog.CreateStream{Name: name("c")})
+		_, errs["update"] = old.Streams().Update(ctx, name("a"), catalog.StreamConfig{ProducersMax: 5}, 0)
 		_, errs["first grant"] = old.Shards().Grant(ctx, created, member("b1"), 1, []meta.Member{member("b1")})
 		_, errs["grant"] = old.Shards().Grant(ctx, row, member("b1"), 8, nil)
 		_, _, errs["copy"] = old.DataDirs().Register(ctx, catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 1, Boot: 1})
 		_, _, _, errs["campaign"] = old.Elections().Campaign(ctx, s)
 		errs["floor"] = old.Restore().RaiseFloor(ctx, 1<<60)
-		_, errs["snapshot"] = old.SnapshotsHandle().Begin(ctx, "b1", 7, false)
-		errs["tombstone"] = old.TombstonesHandle().Raise(ctx, meta.Tombstone{Stream: name("z"), Through: 1})
+		_, errs["snapshot"] = old.Snapshots().Begin(ctx, "b1", 7, false)
+		errs["tombstone"] = old.Tombstones().Raise(ctx, meta.Tombstone{Stream: name("z"), Through: 1})
 		_, errs["register"] = old.BrokersHandle().Register(ctx, broker("b8", 1, nextLevel, "two"), ttl)
 		_, errs["drain"] = old.BrokersHandle().Drain(ctx, "b9", true)
-		_, errs["delete"] = old.StreamsHandle().Delete(ctx, name("b"), 0)
+		_, errs["delete"] = old.Streams().Delete(ctx, name("b"), 0)
 		return errs
 	}
 	onBoth(t, func(t *testing.T, kv compactor) {

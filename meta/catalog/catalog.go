@@ -88,7 +88,7 @@ func Open(ctx context.Context, kv kvstore.KV, opt Options) (*Catalog, error) {
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.loadFeatures(ctx); err != nil {
+	if err := c.Features().load(ctx); err != nil {
 		return nil, err
 	}
 	return c, nil

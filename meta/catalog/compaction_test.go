@@ -28,23 +28,23 @@ func TestACompactedStreamInheritsNoRetention(t *testing.T) {
 
 func TestCompactionIsFixed(t *testing.T) {
 	ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
-	if _, err := c.NamespacesHandle().Create(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := c.Namespaces().Create(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	compacted := catalog.StreamConfig{Compact: true}
 	table, plain := catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "t"}, Config: compacted}, catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "s"}}
 	for _, want := range []catalog.CreateStream{table, plain} {
-		if _, _, err := c.StreamsHandle().Create(ctx, want); err != nil {
+		if _, _, err := c.Streams().Create(ctx, want); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.StreamsHandle().Update(ctx, want.Name, catalog.StreamConfig{Compact: !want.Config.Compact}, 0); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.Streams().Update(ctx, want.Name, catalog.StreamConfig{Compact: !want.Config.Compact}, 0); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("switching compaction of %s: error = %v, want invalid", want.Name, err)
 		}
 	}
-	if _, err := c.StreamsHandle().Update(ctx, plain.Name, catalog.StreamConfig{CompactionLag: time.Hour}, 0); !errors.Is(err, meta.ErrInvalid) {
+	if _, err := c.Streams().Update(ctx, plain.Name, catalog.StreamConfig{CompactionLag: time.Hour}, 0); !errors.Is(err, meta.ErrInvalid) {
 		t.Errorf("a compaction lag on a plain stream: error = %v, want invalid", err)
 	}
-	if _, err := c.NamespacesHandle().Create(ctx, "m", catalog.NamespaceConfig{Defaults: compacted}, ""); !errors.Is(err, meta.ErrInvalid) {
+	if _, err := c.Namespaces().Create(ctx, "m", catalog.NamespaceConfig{Defaults: compacted}, ""); !errors.Is(err, meta.ErrInvalid) {
 		t.Errorf("compaction as a namespace's default: error = %v, want invalid", err)
 	}
 }

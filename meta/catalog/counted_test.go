@@ -41,7 +41,7 @@ func createMany(t *testing.T, catalogs []*catalog.Catalog, nameOf func(i int) st
 		callers.Go(func() {
 			for i := caller; i < 1000; i += 50 {
 				want := catalog.CreateStream{Name: name(nameOf(i)), Journaled: i%2 == 0}
-				_, isNew, err := catalogs[caller%len(catalogs)].StreamsHandle().Create(t.Context(), want)
+				_, isNew, err := catalogs[caller%len(catalogs)].Streams().Create(t.Context(), want)
 				if _, full := errors.AsType[*catalog.QuotaExceeded](err); err != nil && !full && !errors.Is(err, meta.ErrExists) {
 					t.Errorf("creating %s: %v", want.Name, err)
 				}
@@ -113,7 +113,7 @@ func TestCreationThatGivesUpDoesNotFailOthers(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
 				defer cancel()
 				n := name(fmt.Sprint("s", i))
-				_, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: n})
+				_, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: n})
 				if err != nil && patience == time.Minute {
 					t.Errorf("creating %s: %v", n, err)
 				}

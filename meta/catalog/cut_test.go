@@ -63,7 +63,7 @@ func TestATimelineFollowsItsShard(t *testing.T) {
 	must(err)
 	want("an abandon by an earlier release", unrecorded, meta.Fork{Lineage: restored, Next: 150})
 
-	_, err = c.StreamsHandle().Delete(ctx, stream.Name, 0)
+	_, err = c.Streams().Delete(ctx, stream.Name, 0)
 	must(err)
 	if page, err := kv.Range(ctx, kvstore.RangeRequest{Prefix: "cuts/"}); err != nil || len(page.Items) > 0 {
 		t.Errorf("keys after the delete = %v, %v; want none", page.Items, err)

@@ -133,7 +133,7 @@ func (x Deadlines) Await(ctx context.Context, after meta.Revision) error {
 // Expire is [Streams.Delete] for a stream whose deadline is not after now. The error is a
 // meta.ErrConflict if the deadline has been postponed, or if an undelete is filling a stream with a TTL.
 func (x Deadlines) Expire(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, now meta.Micros) (Deleted, error) {
-	return x.c.StreamsHandle().delete(ctx, n, incarnation, func(d *Deleted, deadline meta.Micros) error {
+	return x.c.Streams().delete(ctx, n, incarnation, func(d *Deleted, deadline meta.Micros) error {
 		filling := slices.ContainsFunc(d.Shards, func(s ShardRow) bool { return s.State == ShardFilling })
 		if deadline == 0 || deadline > now || filling && d.Stream.Config.TTL != 0 {
 			return meta.Errorf(meta.ErrConflict, "stream %s has not expired", n)

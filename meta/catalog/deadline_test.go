@@ -17,7 +17,7 @@ func httpCatalog(t *testing.T) (*catalog.Catalog, func(string, catalog.CreateStr
 	return c, func(name string, want catalog.CreateStream) catalog.StreamRow {
 		t.Helper()
 		want.Name = meta.StreamName{Namespace: "logs", Name: name}
-		row, _, err := c.StreamsHandle().Create(t.Context(), want)
+		row, _, err := c.Streams().Create(t.Context(), want)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +64,7 @@ func TestExpireComparesTheDeadlineAndTheIncarnation(t *testing.T) {
 	}
 	wantDeadlines(t, c, 0, 150)
 	for _, row := range []catalog.StreamRow{successor, fixed} {
-		if _, err := c.StreamsHandle().Delete(ctx, row.Name, 0); err != nil {
+		if _, err := c.Streams().Delete(ctx, row.Name, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,21 +85,21 @@ func TestAClosedStreamCannotGrowOrBeReopenedByAnUpdate(t *testing.T) {
 	c, create := httpCatalog(t)
 	ctx, config := t.Context(), catalog.StreamConfig{ContentType: "text/plain", TTL: time.Hour}
 	row := create("s", catalog.CreateStream{Config: config})
-	if _, err := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 2}); err != nil {
+	if _, err := c.Streams().Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 2}); err != nil {
 		t.Fatal(err)
 	}
-	row, err := c.StreamsHandle().NoteClosed(ctx, row)
+	row, err := c.Streams().NoteClosed(ctx, row)
 	if err != nil || row.Config.Closed || row.Shards != 2 {
 		t.Fatalf("NoteClosed after a growth = %+v, %v, want an open stream of two shards", row, err)
 	}
-	if _, err := c.StreamsHandle().NoteClosed(ctx, row); err != nil {
+	if _, err := c.Streams().NoteClosed(ctx, row); err != nil {
 		t.Fatal(err)
 	}
 	config.Closed, config.RetentionRecords = true, 5
-	if row, err = c.StreamsHandle().Update(ctx, row.Name, catalog.StreamConfig{RetentionRecords: 5}, 0); err != nil || !row.Config.Equal(config) {
+	if row, err = c.Streams().Update(ctx, row.Name, catalog.StreamConfig{RetentionRecords: 5}, 0); err != nil || !row.Config.Equal(config) {
 		t.Errorf("settings after an update = %+v, %v, want %+v", row.Config, err, config)
 	}
-	if _, err := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 3}); !errors.Is(err, meta.ErrInvalid) {
+	if _, err := c.Streams().Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 3}); !errors.Is(err, meta.ErrInvalid) {
 		t.Errorf("Grow of a closed stream = %v, want invalid", err)
 	}
 }

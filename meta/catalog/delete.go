@@ -95,7 +95,7 @@ func (x Streams) deleteOnce(ctx context.Context, row StreamRow, check deleteChec
 // prepareDelete returns the transaction, whose first operation removes the stream's row. It compares every
 // shard row it removes, so that a grant under way cannot leave a member's by-broker copy behind.
 func (x Streams) prepareDelete(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, kvstore.Transaction, error) {
-	stone, stoneAt, _, err := x.c.TombstonesHandle().read(ctx, row.Name)
+	stone, stoneAt, _, err := x.c.Tombstones().read(ctx, row.Name)
 	if err != nil {
 		return Deleted{}, kvstore.Transaction{}, err
 	}
@@ -121,7 +121,7 @@ func (x Streams) prepareDelete(ctx context.Context, row StreamRow, check deleteC
 	}
 	if !row.Config.Migration.IsZero() {
 		ops = append(ops, kvstore.Op{Key: migrationKey(row), Delete: true})
-		ops = append(ops, x.c.noteDeletedCopy(row)...)
+		ops = append(ops, x.c.Migrations().noteDeleted(row)...)
 	}
 	for _, kv := range page.Items {
 		s, err := decodeShard(kv)

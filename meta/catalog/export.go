@@ -59,7 +59,7 @@ func (c *Catalog) settingsOnce(ctx context.Context) (Export, error) {
 		return Export{}, err
 	}
 	e.Cluster.Level = c.Level()
-	if e.Folded, err = c.TombstonesHandle().Folded(ctx); err != nil { // It only grows, so a later one will do.
+	if e.Folded, err = c.Tombstones().Folded(ctx); err != nil { // It only grows, so a later one will do.
 		return Export{}, err
 	}
 	for _, dir := range exportDirs {

@@ -66,7 +66,7 @@ func TestExportAndImport(t *testing.T) {
 		if err := d.Restore().Import(ctx, e); !errors.Is(err, meta.ErrExists) {
 			t.Errorf("over something else: %v", err)
 		}
-		if err := d.TombstonesHandle().Raise(ctx, meta.Tombstone{Stream: e.Streams[0].Name, Through: e.Streams[0].Incarnation}); !errors.Is(err, meta.ErrExists) {
+		if err := d.Tombstones().Raise(ctx, meta.Tombstone{Stream: e.Streams[0].Name, Through: e.Streams[0].Incarnation}); !errors.Is(err, meta.ErrExists) {
 			t.Errorf("a tombstone over a living stream: %v", err)
 		}
 	})

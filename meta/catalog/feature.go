@@ -10,6 +10,9 @@ import (
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
+// Features lists and finalizes the features of the cluster. [Catalog.Enabled] and [Catalog.Require] ask for a single one.
+type Features struct{ c *Catalog }
+
 // Implements says what this program can do: the names of its features, sorted, and the
 // highest format level that it reads and writes.
 func (c *Catalog) Implements() (features []string, level uint16) {
@@ -53,57 +56,57 @@ func joinBrokers(ids []meta.BrokerID) string {
 // Is makes it a meta.ErrInvalid.
 func (e *Lacking) Is(kind error) bool { return kind == meta.ErrInvalid }
 
-// FinalizeFeature makes a feature binding, one way, and raises the format level to the
+// Finalize makes a feature binding, one way, and raises the format level to the
 // feature's. It is refused ([Lacking]) while a registered broker lacks the feature, and
 // compares the registration counter that it looked at; afterwards the registration of a
 // broker without it is refused. meta.ErrNotFound when nobody implements it.
-func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
+func (x Features) Finalize(ctx context.Context, name string) error {
 	if err := meta.ValidateNamespace(name); err != nil {
 		return meta.Invalidf("feature name %q is invalid: use 1 to 200 characters of a-z 0-9 . _ -", clip(name))
 	}
-	_, err := change(ctx, c, "finalize feature "+name, func() (struct{}, error) {
+	_, err := change(ctx, x.c, "finalize feature "+name, func() (struct{}, error) {
 		none := struct{}{}
-		_, found, _, err := c.kv.Get(ctx, featureKey(name))
+		_, found, _, err := x.c.kv.Get(ctx, featureKey(name))
 		if err != nil || found {
 			return none, err
 		}
-		_, guard, _, err := c.counter(ctx, keyRegistrations)
+		_, guard, _, err := x.c.counter(ctx, keyRegistrations)
 		if err != nil {
 			return none, err
 		}
-		brokers, err := c.BrokersHandle().List(ctx)
+		brokers, err := x.c.BrokersHandle().List(ctx)
 		if err != nil {
 			return none, err
 		}
-		if err := c.ready(name, brokers); err != nil {
+		if err := x.ready(name, brokers); err != nil {
 			return none, err
 		}
-		level := max(c.Level(), c.opt.Features[name])
+		level := max(x.c.Level(), x.c.opt.Features[name])
 		ops := featureRows([]string{name}, level)
-		if level > c.Level() {
+		if level > x.c.Level() {
 			ops = append(ops, kvstore.Op{Key: keyLevel, Value: encodeNumber(uint64(level))})
 		}
 		if name == FeatureSafeDefaults {
 			ops = append(ops, noteRetentionOfTables())
 		}
-		r, err := c.commitJournaled(ctx, kvstore.Transaction{If: append(guard, kvstore.Unchanged(featureKey(name), 0, nil)...), Then: ops})
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{If: append(guard, kvstore.Unchanged(featureKey(name), 0, nil)...), Then: ops})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
 		if err == nil {
-			c.level.Store(uint32(level))
+			x.c.level.Store(uint32(level))
 		}
 		return none, err
 	})
 	if err != nil {
 		return err
 	}
-	return c.loadFeatures(ctx)
+	return x.load(ctx)
 }
 
 // ready says why a feature can't be finalized with these brokers registered, or nil.
-func (c *Catalog) ready(name string, brokers []BrokerRow) error {
-	level, known := c.opt.Features[name]
+func (x Features) ready(name string, brokers []BrokerRow) error {
+	level, known := x.c.opt.Features[name]
 	lacking := &Lacking{Feature: name}
 	for _, b := range brokers {
 		if !slices.Contains(b.Features, name) || b.Level < level {
@@ -121,9 +124,9 @@ func (c *Catalog) ready(name string, brokers []BrokerRow) error {
 	return nil
 }
 
-// Features lists the finalized features by name.
-func (c *Catalog) Features(ctx context.Context) ([]string, error) {
-	items, _, err := readAll(ctx, c.kv, dirFeatures)
+// List lists the finalized features by name.
+func (x Features) List(ctx context.Context) ([]string, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirFeatures)
 	names := make([]string, 0, len(items))
 	for _, kv := range items {
 		names = append(names, kv.Key[len(dirFeatures):])
@@ -131,8 +134,8 @@ func (c *Catalog) Features(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-func (c *Catalog) lacksFeature(ctx context.Context, row BrokerRow) error {
-	names, err := c.Features(ctx)
+func (x Features) checkBroker(ctx context.Context, row BrokerRow) error {
+	names, err := x.List(ctx)
 	if err != nil {
 		return err
 	}
@@ -146,12 +149,12 @@ func (c *Catalog) lacksFeature(ctx context.Context, row BrokerRow) error {
 
 // AbsentBrokers lists, by id, the brokers that have started in this cluster at some time and
 // are not registered now. Their releases are not known, so a finalization may lock them out.
-func (c *Catalog) AbsentBrokers(ctx context.Context) ([]meta.BrokerID, error) {
-	started, _, err := readAll(ctx, c.kv, dirCopies)
+func (x Features) AbsentBrokers(ctx context.Context) ([]meta.BrokerID, error) {
+	started, _, err := readAll(ctx, x.c.kv, dirCopies)
 	if err != nil {
 		return nil, err
 	}
-	registered, err := c.BrokersHandle().List(ctx)
+	registered, err := x.c.BrokersHandle().List(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // Enabled reports whether a feature is known to be finalized. It does no I/O and is cheap enough
-// for a hot path. It turns true shortly after a finalization, provided that [Catalog.FollowFeatures]
+// for a hot path. It turns true shortly after a finalization, provided that [Features.Follow]
 // runs, and never turns false again. Brokers learn of a finalization at different moments, so
 // only writers may depend on it: a reader always accepts both formats.
 func (c *Catalog) Enabled(feature string) bool {
@@ -24,7 +24,7 @@ func (c *Catalog) Require(ctx context.Context, feature, operation string) error 
 	if c.Enabled(feature) {
 		return nil
 	}
-	if err := c.loadFeatures(ctx); err != nil {
+	if err := c.Features().load(ctx); err != nil {
 		return fmt.Errorf("%s: reading the cluster's features: %w", operation, err)
 	}
 	if !c.Enabled(feature) {
@@ -47,14 +47,14 @@ func (e *NotFinalized) Error() string {
 // Is makes the error a meta.ErrInvalid.
 func (e *NotFinalized) Is(kind error) bool { return kind == meta.ErrInvalid }
 
-// FollowFeatures keeps [Catalog.Enabled] and [Catalog.Level] current until ctx ends. It passes each
+// Follow keeps [Catalog.Enabled] and [Catalog.Level] current until ctx ends. It passes each
 // failure to read the catalog to failed, and tries again a second later.
-func (c *Catalog) FollowFeatures(ctx context.Context, failed func(error)) {
+func (x Features) Follow(ctx context.Context, failed func(error)) {
 	var seen meta.Revision
 	for ctx.Err() == nil {
-		at, err := c.Changed(ctx, areaFeatures, seen)
+		at, err := x.c.Changed(ctx, areaFeatures, seen)
 		if err == nil {
-			err = c.loadFeatures(ctx)
+			err = x.load(ctx)
 		}
 		if err == nil {
 			seen = at
@@ -68,18 +68,18 @@ func (c *Catalog) FollowFeatures(ctx context.Context, failed func(error)) {
 	}
 }
 
-// loadFeatures reads the finalized features. It reloads the format level first, so that a
+// load reads the finalized features. It reloads the format level first, so that a
 // feature is never enabled before its level is in effect.
-func (c *Catalog) loadFeatures(ctx context.Context) error {
-	names, err := c.Features(ctx)
+func (x Features) load(ctx context.Context) error {
+	names, err := x.List(ctx)
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	if err := c.ReloadLevel(ctx); err != nil {
+	if err := x.c.ReloadLevel(ctx); err != nil {
 		return err
 	}
 	for _, name := range names {
-		c.enabled.Store(name, struct{}{})
+		x.c.enabled.Store(name, struct{}{})
 	}
 	return nil
 }

@@ -51,14 +51,14 @@ func TestAFinalizationIsLearnedWithoutARestart(t *testing.T) {
 		follower, caller, operator := reopen(t, kv, catalog.Options{}), reopen(t, kv, catalog.Options{}), reopen(t, kv, catalog.Options{})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go follower.FollowFeatures(ctx, func(err error) { t.Errorf("following features: %v", err) })
+		go follower.Features().Follow(ctx, func(err error) { t.Errorf("following features: %v", err) })
 		synctest.Wait()
 
 		err := caller.Require(ctx, name, "this call")
 		if !errors.Is(err, meta.ErrInvalid) || !strings.Contains(err.Error(), "varve feature finalize --all") || follower.Enabled(name) {
 			t.Fatalf("before the finalization: error %v, enabled %v; want advice to finalize, and false", err, follower.Enabled(name))
 		}
-		if err := operator.FinalizeFeature(ctx, name); err != nil {
+		if err := operator.Features().Finalize(ctx, name); err != nil {
 			t.Fatal(err)
 		}
 		if err := caller.Require(ctx, name, "this call"); err != nil || !operator.Enabled(name) {

@@ -104,7 +104,7 @@ func (x Streams) ExplainAbsent(ctx context.Context, n meta.StreamName, named met
 	if named == 0 || !isNotFound(absent) || errors.Is(absent, meta.ErrDeleted) {
 		return absent
 	}
-	switch floor, _, err := x.c.TombstonesHandle().foldedFloor(ctx); {
+	switch floor, _, err := x.c.Tombstones().foldedFloor(ctx); {
 	case err != nil:
 		return err
 	case named < floor:
@@ -115,7 +115,7 @@ func (x Streams) ExplainAbsent(ctx context.Context, n meta.StreamName, named met
 
 func (x Shards) explainAbsent(ctx context.Context, id meta.ShardID) error {
 	absent := meta.Errorf(meta.ErrNotFound, "shard %s does not exist", id)
-	explained := x.c.StreamsHandle().ExplainAbsent(ctx, id.Stream, id.Incarnation, absent)
+	explained := x.c.Streams().ExplainAbsent(ctx, id.Stream, id.Incarnation, absent)
 	if !errors.Is(explained, meta.ErrDeleted) {
 		return explained
 	}

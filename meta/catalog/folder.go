@@ -14,11 +14,14 @@ const minFolderRead, maxFolderRead = 16, 1000
 // Folder lists streams like files: a slash in a name ends the name of a folder. A folder has no row, and exists
 // while it has a stream.
 type Folder struct {
-	Catalog   *Catalog
-	Namespace string
-	// Prefix begins the names of all entries. If it does not end in a slash, it selects a part of a folder.
-	Prefix string
+	c         *Catalog
+	namespace string
+	prefix    string
 }
+
+// Folder returns the folder whose entries have names that begin with a prefix. If that does not end in a slash, it
+// selects a part of a folder.
+func (x Streams) Folder(namespace, prefix string) Folder { return Folder{x.c, namespace, prefix} }
 
 // FolderEntry is a stream or a folder.
 type FolderEntry struct {
@@ -38,7 +41,7 @@ func (f Folder) Entries(ctx context.Context, ranges []NameRange, after string) i
 		cursor := f.lastKey(after)
 		for _, r := range ranges {
 			for limit, more := minFolderRead, true; more; {
-				page, err := r.read(ctx, f.Catalog.kv, dirStreams, cursor, limit)
+				page, err := r.read(ctx, f.c.kv, dirStreams, cursor, limit)
 				if err != nil {
 					yield(FolderEntry{}, err)
 					return
@@ -65,7 +68,7 @@ func (f Folder) Entries(ctx context.Context, ranges []NameRange, after string) i
 
 // lastKey returns the key after which the entries that follow a name begin.
 func (f Folder) lastKey(name string) string {
-	key := dirStreams + f.Namespace + "/" + escape(name)
+	key := dirStreams + f.namespace + "/" + escape(name)
 	if strings.HasSuffix(name, "/") {
 		return key + "\x7f" // This is greater than every character of a name.
 	}
@@ -78,8 +81,8 @@ func (f Folder) entryOf(row kvstore.KeyValue) (FolderEntry, error) {
 	if err != nil {
 		return FolderEntry{}, err
 	}
-	if part, _, nested := strings.Cut(strings.TrimPrefix(stream.Name.Name, f.Prefix), "/"); nested {
-		return FolderEntry{Name: f.Prefix + part + "/"}, nil
+	if part, _, nested := strings.Cut(strings.TrimPrefix(stream.Name.Name, f.prefix), "/"); nested {
+		return FolderEntry{Name: f.prefix + part + "/"}, nil
 	}
 	return FolderEntry{Name: stream.Name.Name, Stream: stream}, nil
 }

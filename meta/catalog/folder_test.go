@@ -41,7 +41,7 @@ func (kv *observedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstor
 
 func folderEntries(t *testing.T, c *catalog.Catalog, prefix, after string) (names []string) {
 	t.Helper()
-	folder := catalog.Folder{Catalog: c, Namespace: "logs", Prefix: prefix}
+	folder := c.Streams().Folder("logs", prefix)
 	for entry, err := range folder.Entries(t.Context(), []catalog.NameRange{{Namespace: "logs", Prefix: prefix}}, after) {
 		if err != nil {
 			t.Fatal(err)
@@ -56,7 +56,7 @@ func folderEntries(t *testing.T, c *catalog.Catalog, prefix, after string) (name
 
 // slowFolder returns the entries under a prefix by looking at every stream.
 func slowFolder(t *testing.T, c *catalog.Catalog, prefix string) (names []string) {
-	rows, _, err := c.StreamsHandle().List(t.Context(), "logs", prefix, "", 0)
+	rows, _, err := c.Streams().List(t.Context(), "logs", prefix, "", 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) 
 	if found {
 		return decodeShard(kv)
 	}
-	t, _, _, err := c.TombstonesHandle().read(ctx, id.Stream)
+	t, _, _, err := c.Tombstones().read(ctx, id.Stream)
 	if err != nil {
 		return ShardRow{}, err
 	}

@@ -27,7 +27,7 @@ func growingCatalog(t *testing.T, kv kvstore.KV) *catalog.Catalog {
 
 func growTo(t *testing.T, c *catalog.Catalog, n string, shards uint32) catalog.StreamRow {
 	t.Helper()
-	row, err := c.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: name(n), Shards: shards})
+	row, err := c.Streams().Grow(t.Context(), catalog.GrowStream{Name: name(n), Shards: shards})
 	if err != nil {
 		t.Fatalf("growing %s to %d shards: %v", n, shards, err)
 	}
@@ -72,7 +72,7 @@ func TestGrowKeepsTheOldShards(t *testing.T) {
 	c := growingCatalog(t, memkv.New(memkv.Options{}))
 	before := create(t, c, "a")
 	served := grant(t, c, before, "b1")
-	if row, err := c.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: before.Name, Shards: 3, DryRun: true}); err != nil || row.Shards != 3 {
+	if row, err := c.Streams().Grow(t.Context(), catalog.GrowStream{Name: before.Name, Shards: 3, DryRun: true}); err != nil || row.Shards != 3 {
 		t.Fatalf("dry run = %d shards, %v, want 3", row.Shards, err)
 	}
 	wantShardRows(t, c, "a", 1)
@@ -92,7 +92,7 @@ func TestGrowRefusals(t *testing.T) {
 		{Name: name("table"), Config: catalog.StreamConfig{Compact: true}},
 		{Name: name("copy"), Filling: true},
 	} {
-		if _, _, err := c.StreamsHandle().Create(t.Context(), want); err != nil {
+		if _, _, err := c.Streams().Create(t.Context(), want); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -110,13 +110,13 @@ func TestGrowRefusals(t *testing.T) {
 		{catalog.GrowStream{Name: name("none"), Shards: 2}, meta.ErrNotFound, "does not exist"},
 	} {
 		for _, row.request.DryRun = range []bool{true, false} {
-			if _, err := c.StreamsHandle().Grow(t.Context(), row.request); !errors.Is(err, row.kind) || !strings.Contains(err.Error(), row.says) {
+			if _, err := c.Streams().Grow(t.Context(), row.request); !errors.Is(err, row.kind) || !strings.Contains(err.Error(), row.says) {
 				t.Errorf("%+v: error = %v, want %v with %q", row.request, err, row.kind, row.says)
 			}
 		}
 	}
 	wantShardRows(t, c, "plain", 4)
-	if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("huge"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {
+	if _, _, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: name("huge"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {
 		t.Errorf("creating 257 shards: error = %v, want invalid", err)
 	}
 }
@@ -177,7 +177,7 @@ func TestGrowAndDeleteRace(t *testing.T) {
 		remove(t, c, "a")
 		create(t, c, "a")
 	}
-	if _, err := slow.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: name("a"), Shards: 4}); !errors.Is(err, meta.ErrDeleted) {
+	if _, err := slow.Streams().Grow(t.Context(), catalog.GrowStream{Name: name("a"), Shards: 4}); !errors.Is(err, meta.ErrDeleted) {
 		t.Errorf("a growth that a delete overtook: error = %v, want deleted", err)
 	}
 	if keys := keysWith(t, kv, "shards/"); len(keys) != 1 {
@@ -206,7 +206,7 @@ func TestFollowGrowthNamesTheStreamUnlessItMissedTheChange(t *testing.T) {
 		c, calls := growingCatalog(t, kv), make(chan meta.StreamName, 10)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go c.StreamsHandle().FollowGrowth(ctx, func(n meta.StreamName) { calls <- n }, func(error) {})
+		go c.Streams().FollowGrowth(ctx, func(n meta.StreamName) { calls <- n }, func(error) {})
 		for i, step := range []struct {
 			do   func()
 			want []meta.StreamName

@@ -69,23 +69,38 @@ func (c *Catalog) Setbacks() Setbacks { return Setbacks{c} }
 // BrokersHandle returns the handle of type [Brokers].
 func (c *Catalog) BrokersHandle() Brokers { return Brokers{c} }
 
-// NamespacesHandle returns the handle of type [Namespaces].
-func (c *Catalog) NamespacesHandle() Namespaces { return Namespaces{c} }
+// Namespaces returns the handle of type [Namespaces].
+func (c *Catalog) Namespaces() Namespaces { return Namespaces{c} }
 
-// StreamsHandle returns the handle of type [Streams].
-func (c *Catalog) StreamsHandle() Streams { return Streams{c} }
+// Streams returns the handle of type [Streams].
+func (c *Catalog) Streams() Streams { return Streams{c} }
 
 // Shards returns the handle of type [Shards].
 func (c *Catalog) Shards() Shards { return Shards{c} }
 
-// TombstonesHandle returns the handle of type [Tombstones].
-func (c *Catalog) TombstonesHandle() Tombstones { return Tombstones{c} }
+// Tombstones returns the handle of type [Tombstones].
+func (c *Catalog) Tombstones() Tombstones { return Tombstones{c} }
 
 // PurgesHandle returns the handle of type [Purges].
 func (c *Catalog) PurgesHandle() Purges { return Purges{c} }
 
-// PackPurgesHandle returns the handle of type [PackPurges].
-func (c *Catalog) PackPurgesHandle() PackPurges { return PackPurges{c} }
+// PackPurges returns the handle of type [PackPurges].
+func (c *Catalog) PackPurges() PackPurges { return PackPurges{c} }
 
-// SnapshotsHandle returns the handle of type [Snapshots].
-func (c *Catalog) SnapshotsHandle() Snapshots { return Snapshots{c} }
+// Snapshots returns the handle of type [Snapshots].
+func (c *Catalog) Snapshots() Snapshots { return Snapshots{c} }
+
+// Features returns the handle of type [Features].
+func (c *Catalog) Features() Features { return Features{c} }
+
+// Holds returns the handle of type [Holds].
+func (c *Catalog) Holds() Holds { return Holds{c} }
+
+// QueueIndex returns the handle of type [QueueIndex].
+func (c *Catalog) QueueIndex() QueueIndex { return QueueIndex{c} }
+
+// Migrations returns the handle of type [Migrations].
+func (c *Catalog) Migrations() Migrations { return Migrations{c} }
+
+// Baseline returns the handle of type [Baseline].
+func (c *Catalog) Baseline() Baseline { return Baseline{c} }

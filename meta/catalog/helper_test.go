@@ -58,7 +58,7 @@ func setUp(t *testing.T, kv kvstore.KV, opt catalog.Options) *catalog.Catalog {
 		t.Fatal(err)
 	}
 	c := reopen(t, kv, opt)
-	if _, err := c.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "first"); err != nil {
+	if _, err := c.Namespaces().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "first"); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -111,7 +111,7 @@ func name(s string) meta.StreamName { return meta.StreamName{Namespace: "logs", 
 
 func create(t *testing.T, c *catalog.Catalog, n string) catalog.StreamRow {
 	t.Helper()
-	row, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name(n)})
+	row, _, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: name(n)})
 	if err != nil {
 		t.Fatalf("create %s: %v", n, err)
 	}
@@ -120,7 +120,7 @@ func create(t *testing.T, c *catalog.Catalog, n string) catalog.StreamRow {
 
 func remove(t *testing.T, c *catalog.Catalog, n string) catalog.Deleted {
 	t.Helper()
-	d, err := c.StreamsHandle().Delete(t.Context(), name(n), 0)
+	d, err := c.Streams().Delete(t.Context(), name(n), 0)
 	if err != nil {
 		t.Fatalf("delete %s: %v", n, err)
 	}
@@ -162,13 +162,13 @@ func export(ctx context.Context, c *catalog.Catalog) (catalog.Export, error) {
 	if err != nil {
 		return e, err
 	}
-	for stone, err := range c.TombstonesHandle().Each(ctx, e.Revision) {
+	for stone, err := range c.Tombstones().Each(ctx, e.Revision) {
 		if err != nil {
 			return e, err
 		}
 		e.Tombstones = append(e.Tombstones, stone)
 	}
-	for s, err := range c.StreamsHandle().Each(ctx, e.Revision) {
+	for s, err := range c.Streams().Each(ctx, e.Revision) {
 		if err != nil {
 			return e, err
 		}
@@ -180,7 +180,7 @@ func export(ctx context.Context, c *catalog.Catalog) (catalog.Export, error) {
 // countStreams counts the streams of a namespace by listing them, and so does not rely on the counts of a quota.
 func countStreams(ctx context.Context, c *catalog.Catalog, namespace string) (count uint64, _ error) {
 	for after := ""; ; {
-		rows, next, err := c.StreamsHandle().List(ctx, namespace, "", after, kvstore.MaxPage)
+		rows, next, err := c.Streams().List(ctx, namespace, "", after, kvstore.MaxPage)
 		if err != nil {
 			return 0, err
 		}

@@ -96,59 +96,59 @@ func decodeHold(kv kvstore.KeyValue) (Hold, error) {
 }
 
 // Holds reads and writes the notes of type [Hold]. Its methods do nothing without [FeatureSafeDefaults].
-type Holds struct{ Catalog *Catalog }
+type Holds struct{ c *Catalog }
 
 // Note stores a hold, unless the catalog has it already or its stream was deleted.
 func (x Holds) Note(ctx context.Context, h Hold) error {
-	if !x.Catalog.Enabled(FeatureSafeDefaults) {
+	if !x.c.Enabled(FeatureSafeDefaults) {
 		return nil
 	}
 	row := h.put()
-	stored, _, _, err := x.Catalog.kv.Get(ctx, row.Key)
+	stored, _, _, err := x.c.kv.Get(ctx, row.Key)
 	if err != nil {
 		return err
 	}
 	if bytes.Equal(stored.Value, row.Value) {
 		return nil
 	}
-	_, err = x.Catalog.commit(ctx, kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.ComparePresent, Key: streamKey(h.Shard.Stream)}}, Then: []kvstore.Op{row}})
+	_, err = x.c.commit(ctx, kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.ComparePresent, Key: streamKey(h.Shard.Stream)}}, Then: []kvstore.Op{row}})
 	return err
 }
 
 // Clear removes the note of a shard's retention, if there is one.
 func (x Holds) Clear(ctx context.Context, id meta.ShardID) error {
-	if !x.Catalog.Enabled(FeatureSafeDefaults) {
+	if !x.c.Enabled(FeatureSafeDefaults) {
 		return nil
 	}
 	key := dirHolds + id.Key()
-	_, found, _, err := x.Catalog.kv.Get(ctx, key)
+	_, found, _, err := x.c.kv.Get(ctx, key)
 	if err != nil {
 		return err
 	}
 	if !found {
 		return nil
 	}
-	_, err = x.Catalog.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: key, Delete: true}}})
+	_, err = x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: key, Delete: true}}})
 	return err
 }
 
 // Remove removes a note, unless it was written again since it was read.
 func (x Holds) Remove(ctx context.Context, h Hold) error {
 	row := h.put()
-	_, err := x.Catalog.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(row.Key, h.Revision, row.Value), Then: []kvstore.Op{{Key: row.Key, Delete: true}}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(row.Key, h.Revision, row.Value), Then: []kvstore.Op{{Key: row.Key, Delete: true}}})
 	return err
 }
 
 // List returns up to limit notes, of one stream or, if that is nil, of all. Some may be out of date.
 func (x Holds) List(ctx context.Context, of *StreamRow, limit int) (holds []Hold, more bool, _ error) {
-	if !x.Catalog.Enabled(FeatureSafeDefaults) {
+	if !x.c.Enabled(FeatureSafeDefaults) {
 		return nil, false, nil
 	}
 	r := kvstore.RangeRequest{Prefix: dirHolds, Limit: limit}
 	if of != nil {
 		r.Prefix = holdDir(*of)
 	}
-	page, err := x.Catalog.kv.Range(ctx, r)
+	page, err := x.c.kv.Range(ctx, r)
 	if err != nil {
 		return nil, false, err
 	}

@@ -18,7 +18,7 @@ import (
 func (x Restore) Import(ctx context.Context, e Export) error {
 	// The bucket may have a stream with the settings of a feature before it records the feature itself.
 	if slices.ContainsFunc(e.Streams, needsSafeDefaults) && !x.c.Enabled(FeatureSafeDefaults) {
-		if err := x.c.FinalizeFeature(ctx, FeatureSafeDefaults); err != nil {
+		if err := x.c.Features().Finalize(ctx, FeatureSafeDefaults); err != nil {
 			return err
 		}
 	}
@@ -40,7 +40,7 @@ func (x Restore) Import(ctx context.Context, e Export) error {
 		dead[t.Stream] = t.Through
 		rows = append(rows, importGroup{
 			ops: []kvstore.Op{{Key: tombstoneKey(t.Stream), Value: encodeTombstone(t)}},
-			or:  func() error { return x.c.TombstonesHandle().Raise(ctx, t) },
+			or:  func() error { return x.c.Tombstones().Raise(ctx, t) },
 		})
 	}
 	// Tombstones stand before the streams, so that a stop in between shows nothing that
@@ -49,7 +49,7 @@ func (x Restore) Import(ctx context.Context, e Export) error {
 		return err
 	}
 	if e.Folded != (Folded{}) {
-		if err := x.c.TombstonesHandle().RaiseFolded(ctx, e.Folded); err != nil {
+		if err := x.c.Tombstones().RaiseFolded(ctx, e.Folded); err != nil {
 			return err
 		}
 	}

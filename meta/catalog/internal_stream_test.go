@@ -13,13 +13,13 @@ import (
 func TestInternalStreamsAreNotListed(t *testing.T) {
 	ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
 	create := func(n meta.StreamName) error {
-		_, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: n})
+		_, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: n})
 		return err
 	}
 	want := []string{"varve/a", "varvez/a", "varw/a", "varw/b"}
 	for _, text := range want {
 		n, _ := meta.ParseStreamName(text)
-		_, _ = c.NamespacesHandle().Create(ctx, n.Namespace, catalog.NamespaceConfig{}, "") // It may exist.
+		_, _ = c.Namespaces().Create(ctx, n.Namespace, catalog.NamespaceConfig{}, "") // It may exist.
 		if err := errors.Join(create(n), create(meta.InternalStreamOf(n, strings.Repeat("x", 140)))); err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +30,7 @@ func TestInternalStreamsAreNotListed(t *testing.T) {
 		for more := true; more; {
 			var rows []catalog.StreamRow
 			var err error
-			if rows, more, err = c.StreamsHandle().ListAll(ctx, "var", after, limit); err != nil {
+			if rows, more, err = c.Streams().ListAll(ctx, "var", after, limit); err != nil {
 				t.Fatal(err)
 			}
 			for _, row := range rows {
@@ -41,11 +41,11 @@ func TestInternalStreamsAreNotListed(t *testing.T) {
 			t.Errorf("streams in pages of %d = %q, want %q", limit, got, want)
 		}
 	}
-	if rows, _, err := c.NamespacesHandle().List(ctx, "var", "", 0); err != nil || len(rows) != 3 {
+	if rows, _, err := c.Namespaces().List(ctx, "var", "", 0); err != nil || len(rows) != 3 {
 		t.Errorf("namespaces = %v, %v, want the three of the users", rows, err)
 	}
 	prefix := meta.InternalPrefixOf(meta.StreamName{Namespace: "varw"})
-	if rows, _, err := c.StreamsHandle().List(ctx, meta.InternalNamespace, prefix, "", 0); err != nil || len(rows) != 2 {
+	if rows, _, err := c.Streams().List(ctx, meta.InternalNamespace, prefix, "", 0); err != nil || len(rows) != 2 {
 		t.Errorf("internal streams of namespace varw = %v, %v, want two", rows, err)
 	}
 }

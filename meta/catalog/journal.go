@@ -181,7 +181,7 @@ func (x JournalWriter) checkpointRows(ctx context.Context, at meta.Revision, cou
 				r.After = page.Items[len(page.Items)-1].Key
 			}
 		}
-		for s, err := range x.c.StreamsHandle().Each(ctx, at) {
+		for s, err := range x.c.Streams().Each(ctx, at) {
 			if !emit(journalRows(s), err) {
 				return
 			}

@@ -145,7 +145,7 @@ func (x LeftOutStreams) Adopt(ctx context.Context, l LeftOut, s StreamShards) er
 		if err != nil {
 			return t, err
 		}
-		return x.c.StreamsHandle().add(ctx, t, marked)
+		return x.c.Streams().add(ctx, t, marked)
 	})
 }
 
@@ -229,7 +229,7 @@ func (x LeftOutStreams) remove(ctx context.Context, l LeftOut) (t kvstore.Transa
 	if err != nil && !isNotFound(err) {
 		return t, 0, stone, err
 	}
-	stone, stoneAt, _, err := x.c.TombstonesHandle().read(ctx, l.Name)
+	stone, stoneAt, _, err := x.c.Tombstones().read(ctx, l.Name)
 	t.If = slices.Concat(
 		kvstore.Unchanged(l.key(), kv.Mod, kv.Value),
 		kvstore.Unchanged(streamKey(l.Name), row.Revision, EncodeStream(row)),

@@ -17,7 +17,7 @@ func TestNotesAreAddedFoundAndListedAcrossPages(t *testing.T) {
 		all[i] = catalog.Purge{Stream: name(fmt.Sprintf("s%c%d", "-/a"[i%3], i)), Incarnation: 5}
 	}
 	whole := catalog.Purge{Stream: all[0].Stream, Incarnation: 5, Whole: true}
-	if err := errors.Join(c.PackPurgesHandle().Note(ctx, whole), c.PackPurgesHandle().Add(ctx, all)); err != nil {
+	if err := errors.Join(c.PackPurges().Note(ctx, whole), c.PackPurges().Add(ctx, all)); err != nil {
 		t.Fatal(err)
 	}
 	all[0] = whole
@@ -27,7 +27,7 @@ func TestNotesAreAddedFoundAndListedAcrossPages(t *testing.T) {
 		for i := 0; i < len(all); i += step {
 			asked, want[all[i]] = append(asked, all[i], all[i], catalog.Purge{Stream: all[i].Stream, Incarnation: 4}), true
 		}
-		notes, err := c.PackPurgesHandle().Find(ctx, asked)
+		notes, err := c.PackPurges().Find(ctx, asked)
 		if err != nil || len(notes) != len(want) {
 			t.Fatalf("step %d: found %d notes with error %v, want %d", step, len(notes), err, len(want))
 		}
@@ -38,7 +38,7 @@ func TestNotesAreAddedFoundAndListedAcrossPages(t *testing.T) {
 		}
 	}
 	listed := 0
-	for notes, err := range c.PackPurgesHandle().Pages(ctx) {
+	for notes, err := range c.PackPurges().Pages(ctx) {
 		if err != nil {
 			t.Fatal(err)
 		}

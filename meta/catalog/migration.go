@@ -39,9 +39,6 @@ func listMigration(row StreamRow) []kvstore.Op {
 // changed. After that and after a [meta.ErrUnknown], the caller reads the rows again.
 type Migrations struct{ c *Catalog }
 
-// MigrationsOf returns the migrations of a catalog.
-func MigrationsOf(c *Catalog) Migrations { return Migrations{c} }
-
 // Unfinished lists the copies whose shards are not open, in one namespace or in all if that is empty. Next is the
 // cursor of the following page, and "" at the end.
 func (m Migrations) Unfinished(ctx context.Context, namespace, after string, limit int) (rows []StreamRow, next string, _ error) {

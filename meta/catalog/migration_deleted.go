@@ -17,9 +17,9 @@ type deletedCopy struct {
 	Promoted    bool             `json:"promoted,omitempty"`
 }
 
-// noteDeletedCopy returns the operations that record the deletion of a copy.
-func (c *Catalog) noteDeletedCopy(row StreamRow) []kvstore.Op {
-	if !c.Enabled(FeatureSafeDefaults) {
+// noteDeleted returns the operations that record the deletion of a copy.
+func (m Migrations) noteDeleted(row StreamRow) []kvstore.Op {
+	if !m.c.Enabled(FeatureSafeDefaults) {
 		return nil
 	}
 	return []kvstore.Op{putRow(dirDeletedCopies+row.Name.Escaped(), deletedCopy{row.Incarnation, row.Config.Migration.Promoted})}
@@ -28,7 +28,7 @@ func (c *Catalog) noteDeletedCopy(row StreamRow) []kvstore.Op {
 // WasDeleted reports whether the last deleted stream of a name may have been a promoted copy. A tombstone does not say
 // what it stands for, so that holds for every stream except a copy that is known to have been unfinished.
 func (m Migrations) WasDeleted(ctx context.Context, name meta.StreamName) (bool, error) {
-	tombstone, err := m.c.TombstonesHandle().Get(ctx, name)
+	tombstone, err := m.c.Tombstones().Get(ctx, name)
 	if err != nil {
 		return false, err
 	}

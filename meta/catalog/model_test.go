@@ -26,7 +26,7 @@ func TestN2_AnySequence(t *testing.T) {
 		rewound := false
 		r.Repeat(map[string]func(*rapid.T){
 			"create": func(r *rapid.T) {
-				row, created, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: n})
+				row, created, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: n})
 				if err != nil && !errors.Is(err, meta.ErrExists) {
 					r.Fatal(err)
 				}
@@ -38,7 +38,7 @@ func TestN2_AnySequence(t *testing.T) {
 				}
 			},
 			"delete": func(r *rapid.T) {
-				d, err := c.StreamsHandle().Delete(t.Context(), n, 0)
+				d, err := c.Streams().Delete(t.Context(), n, 0)
 				if err != nil && !errors.Is(err, meta.ErrNotFound) {
 					r.Fatal(err)
 				}
@@ -63,7 +63,7 @@ func TestN2_AnySequence(t *testing.T) {
 				tombstone, rewound = 0, true
 			},
 			"": func(r *rapid.T) {
-				stone, err := c.TombstonesHandle().Get(t.Context(), n)
+				stone, err := c.Tombstones().Get(t.Context(), n)
 				if err != nil {
 					r.Fatal(err)
 				}
@@ -83,7 +83,7 @@ func TestN2_LateTombstones(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{Now: ck.Now})
 		now := meta.Incarnation(meta.MicrosOf(ck.Now()))
 		for _, through := range []meta.Incarnation{now + 500, now + 100, now + 900, now + 200} {
-			if err := c.TombstonesHandle().Raise(t.Context(), meta.Tombstone{Stream: name("a"), Through: through}); err != nil {
+			if err := c.Tombstones().Raise(t.Context(), meta.Tombstone{Stream: name("a"), Through: through}); err != nil {
 				t.Fatal(err)
 			}
 		}

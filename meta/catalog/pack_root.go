@@ -101,7 +101,7 @@ func (x Packs) State(ctx context.Context) (s PackState, err error) {
 		s.guards = append(s.guards, kvstore.Unchanged(key, kv.Mod, kv.Value)...)
 	}
 	if s.Cuts, err = x.Cuts(ctx); err == nil {
-		s.Snapshots, err = x.c.SnapshotsHandle().List(ctx)
+		s.Snapshots, err = x.c.Snapshots().List(ctx)
 	}
 	return s, err
 }

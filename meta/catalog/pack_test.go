@@ -47,7 +47,7 @@ func TestARootIsCommittedOnlyOnTheStateThatWasRead(t *testing.T) {
 			return err
 		},
 		"a snapshot": func(t *testing.T, c *catalog.Catalog, _ catalog.ShardRow) error {
-			_, err := c.SnapshotsHandle().Begin(t.Context(), "a", 7, false)
+			_, err := c.Snapshots().Begin(t.Context(), "a", 7, false)
 			return err
 		},
 		"an abandon": func(t *testing.T, c *catalog.Catalog, row catalog.ShardRow) error {
@@ -111,7 +111,7 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 	c := setUp(t, memkv.New(memkv.Options{}), catalog.Options{Now: clock.Now})
 	letters := meta.InternalStream(meta.DeadLetterPrefix(name("app"), 5) + "g")
 	for _, n := range []meta.StreamName{name("app"), name("apple"), letters} {
-		if err := c.PackPurgesHandle().Note(ctx, catalog.Purge{Stream: n, Incarnation: 5}); err != nil {
+		if err := c.PackPurges().Note(ctx, catalog.Purge{Stream: n, Incarnation: 5}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -124,7 +124,7 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Neither a repeated note nor a round that read the old notes may undo that.
-	if err := errors.Join(c.PackPurgesHandle().Note(ctx, catalog.Purge{Stream: name("app"), Incarnation: 5}), c.PackPurgesHandle().End(ctx, before)); err != nil {
+	if err := errors.Join(c.PackPurges().Note(ctx, catalog.Purge{Stream: name("app"), Incarnation: 5}), c.PackPurges().End(ctx, before)); err != nil {
 		t.Fatal(err)
 	}
 	notes, err := catalogtest.PackPurges(ctx, c)
@@ -136,7 +136,7 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 			t.Errorf("note of %s = %+v, want whole and renewed: %v", p.Stream, p, want)
 		}
 	}
-	if err := c.PackPurgesHandle().End(ctx, notes); err != nil {
+	if err := c.PackPurges().End(ctx, notes); err != nil {
 		t.Fatal(err)
 	}
 	if notes, err = catalogtest.PackPurges(ctx, c); err != nil || len(notes) > 0 {

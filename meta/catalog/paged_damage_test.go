@@ -44,13 +44,13 @@ func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
 				packAll()
 				pages := storedKeys(t, kv, "pages/tombstones")
 				c = damage(t, kv, change(pages[position*(len(pages)-1)/2]))
-				_, _, err := c.TombstonesHandle().List(t.Context(), "logs", "", "", 0)
+				_, _, err := c.Tombstones().List(t.Context(), "logs", "", "", 0)
 				if !errors.Is(err, meta.ErrCorrupt) || !strings.Contains(err.Error(), `from "tombstones/`) || !strings.Contains(err.Error(), "varve restore") {
 					t.Errorf("the listing ended with %v, want the damaged range and the way to recover", err)
 				}
 				failed := 0
 				for i := range 30 {
-					stone, err := c.TombstonesHandle().Get(t.Context(), name(fmt.Sprint("s", i)))
+					stone, err := c.Tombstones().Get(t.Context(), name(fmt.Sprint("s", i)))
 					if !errors.Is(err, meta.ErrCorrupt) {
 						if stone.Through == 0 {
 							t.Errorf("the tombstone of s%d has vanished: %v", i, err)
@@ -58,7 +58,7 @@ func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
 						continue
 					}
 					failed++
-					if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: stone.Stream}); !errors.Is(err, meta.ErrCorrupt) {
+					if _, _, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: stone.Stream}); !errors.Is(err, meta.ErrCorrupt) {
 						t.Errorf("creating s%d without its tombstone: %v, want ErrCorrupt", i, err)
 					}
 				}
@@ -127,7 +127,7 @@ func TestLookupsDoNotNeedOtherPages(t *testing.T) {
 	if u, err := v.Next(t.Context()); err != nil || len(u.Deleted) != len(held) {
 		t.Errorf("the view has %d tombstones and the error %v, want %d", len(u.Deleted), err, len(held))
 	}
-	if found, err := c.TombstonesHandle().Find(t.Context(), held); err != nil || len(found) != len(held) {
+	if found, err := c.Tombstones().Find(t.Context(), held); err != nil || len(found) != len(held) {
 		t.Errorf("the lookup found %d tombstones and the error %v, want %d", len(found), err, len(held))
 	}
 }

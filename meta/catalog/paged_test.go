@@ -184,7 +184,7 @@ func TestTheLargestStreamFitsItsTransactionsWithPages(t *testing.T) {
 			if s, ok := kv.(memStore); ok {
 				s.Inject(memkv.LoseAnswer)
 			}
-			if _, _, err := c.StreamsHandle().Create(t.Context(), want); err != nil {
+			if _, _, err := c.Streams().Create(t.Context(), want); err != nil {
 				t.Fatal(err)
 			}
 			pack()
@@ -209,12 +209,12 @@ func TestANamespaceWithOnlyMarkersIsEmpty(t *testing.T) {
 		}
 		packAll()
 		for i := range 40 {
-			if err := c.NamespacesHandle().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
+			if err := c.Namespaces().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
 				t.Fatalf("deleting a namespace with %d packed streams: %v, want ErrInvalid", 40-i, err)
 			}
 			remove(t, c, fmt.Sprint("s", i))
 		}
-		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); err != nil {
+		if err := c.Namespaces().Delete(t.Context(), "logs"); err != nil {
 			t.Fatal(err)
 		}
 		packAll()
@@ -256,7 +256,7 @@ func TestAPrefixGuardIgnoresThePagesOfOtherPrefixes(t *testing.T) {
 		last := pages[len(pages)-1]
 		_, _ = kv.Store.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: last.Key, Delete: true}, {Key: last.Key + "0", Value: last.Value}}})
 	}
-	if err := c.NamespacesHandle().Delete(t.Context(), "logs"); err != nil {
+	if err := c.Namespaces().Delete(t.Context(), "logs"); err != nil {
 		t.Error(err)
 	}
 }

@@ -149,7 +149,7 @@ func (x Purges) MakeWhole(ctx context.Context, n meta.StreamName) error {
 		return err
 	}
 	// A purge writes its note for the compactor before it finishes, so one of the two is found.
-	return x.c.PackPurgesHandle().makeWhole(ctx, n)
+	return x.c.PackPurges().makeWhole(ctx, n)
 }
 
 // State reports whether the purge of an incarnation is open, and whether it overrides
@@ -171,6 +171,6 @@ func (x Purges) State(ctx context.Context, n meta.StreamName, i meta.Incarnation
 			open, whole = open || dir == dirPurges, whole || row.Whole
 		}
 	}
-	notes, err := x.c.PackPurgesHandle().withPrefix(ctx, n.Escaped()+"/"+meta.Hex(i))
+	notes, err := x.c.PackPurges().withPrefix(ctx, n.Escaped()+"/"+meta.Hex(i))
 	return open, whole || slices.ContainsFunc(notes, func(p PackPurge) bool { return p.Whole }), err
 }

@@ -43,7 +43,7 @@ func (x PurgedNames) Note(ctx context.Context, t meta.Tombstone) error {
 
 // noteName records the purge of a name's deleted streams and of their internal streams.
 func (x PurgedNames) noteName(ctx context.Context, n meta.StreamName) error {
-	own, _, _, err := x.c.TombstonesHandle().read(ctx, n)
+	own, _, _, err := x.c.Tombstones().read(ctx, n)
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ const (
 //
 // The index is derived from other rows, so snapshots and the journal lack it. It counts as complete only once
 // [QueueIndex.Build] has run after an upgrade, a restore, or the return of a stream from the bucket.
-type QueueIndex struct{ Catalog *Catalog }
+type QueueIndex struct{ c *Catalog }
 
 // QueueCandidate is a stream that a search for queues has examined.
 type QueueCandidate struct {
@@ -49,7 +49,7 @@ func deadLettersOf(source meta.StreamName) string {
 
 // Complete reports whether the index has every stream with a queue.
 func (x QueueIndex) Complete(ctx context.Context) (bool, error) {
-	state, _, _, err := x.Catalog.kv.Get(ctx, keyQueueIndex)
+	state, _, _, err := x.c.kv.Get(ctx, keyQueueIndex)
 	return string(state.Value) == queueIndexComplete, err
 }
 
@@ -105,7 +105,7 @@ func (x QueueIndex) names(ctx context.Context, dir string, r NameRange, after st
 	return func(yield func(meta.StreamName, error) bool) {
 		cursor := dir + r.Namespace + "/" + escape(after)
 		for more := true; more; {
-			page, err := r.read(ctx, x.Catalog.kv, dir, cursor, queueIndexRead)
+			page, err := r.read(ctx, x.c.kv, dir, cursor, queueIndexRead)
 			if err != nil {
 				yield(meta.StreamName{}, err)
 				return
@@ -132,7 +132,7 @@ func (x QueueIndex) add(ctx context.Context, source meta.StreamName) (kvstore.Tr
 		return kvstore.Transaction{}, nil
 	}
 	key := streamKey(source)
-	_, found, _, err := x.Catalog.kv.Get(ctx, key)
+	_, found, _, err := x.c.kv.Get(ctx, key)
 	if err != nil {
 		return kvstore.Transaction{}, err
 	}
@@ -153,7 +153,7 @@ func addQueueStreams(names []meta.StreamName) (t kvstore.Transaction) {
 
 // Prune removes a stream from the index unless it has a dead-letter stream.
 func (x QueueIndex) Prune(ctx context.Context, source meta.StreamName) error {
-	_, err := x.Catalog.commit(ctx, kvstore.Transaction{
+	_, err := x.c.commit(ctx, kvstore.Transaction{
 		If:   []kvstore.Compare{{Kind: kvstore.CompareEmpty, Key: deadLettersOf(source)}},
 		Then: []kvstore.Op{{Key: queueStreamKey(source), Delete: true}},
 	})

@@ -22,7 +22,7 @@ func (x QueueIndex) Build(ctx context.Context) error {
 		return nil
 	}
 	for after := ""; ; {
-		namespaces, next, err := x.Catalog.NamespacesHandle().List(ctx, "", after, 0)
+		namespaces, next, err := x.c.Namespaces().List(ctx, "", after, 0)
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (x QueueIndex) Build(ctx context.Context) error {
 
 // begin returns the state of the index, and writes it if there is none.
 func (x QueueIndex) begin(ctx context.Context) (kvstore.KeyValue, error) {
-	state, found, _, err := x.Catalog.kv.Get(ctx, keyQueueIndex)
+	state, found, _, err := x.c.kv.Get(ctx, keyQueueIndex)
 	if err != nil {
 		return kvstore.KeyValue{}, err
 	}
@@ -55,7 +55,7 @@ func (x QueueIndex) begin(ctx context.Context) (kvstore.KeyValue, error) {
 
 // changeState replaces the state that was read. It refuses during a restore, which imports streams without indexing them.
 func (x QueueIndex) changeState(ctx context.Context, from kvstore.KeyValue, to string) (kvstore.KeyValue, error) {
-	r, err := x.Catalog.commit(ctx, kvstore.Transaction{
+	r, err := x.c.commit(ctx, kvstore.Transaction{
 		If:   slices.Concat(kvstore.Unchanged(keyQueueIndex, from.Mod, from.Value), kvstore.Unchanged(keyRestoring, 0, nil)),
 		Then: []kvstore.Op{{Key: keyQueueIndex, Value: []byte(to)}},
 	})
@@ -88,10 +88,10 @@ func (x QueueIndex) buildNamespace(ctx context.Context, namespace string) error 
 
 // write indexes those of the streams that still exist.
 func (x QueueIndex) write(ctx context.Context, names []meta.StreamName) error {
-	return x.Catalog.apply(ctx, "index the streams with queues", func() (kvstore.Transaction, error) {
+	return x.c.apply(ctx, "index the streams with queues", func() (kvstore.Transaction, error) {
 		var existing []meta.StreamName
 		for _, name := range names {
-			_, found, _, err := x.Catalog.kv.Get(ctx, streamKey(name))
+			_, found, _, err := x.c.kv.Get(ctx, streamKey(name))
 			if err != nil {
 				return kvstore.Transaction{}, err
 			}

@@ -26,8 +26,8 @@ func newIndexFixture(t *testing.T) *indexFixture {
 	_, err := catalog.Initialize(t.Context(), kv, clusterRow)
 	f.must(err)
 	f.c = reopen(t, kv, catalog.Options{})
-	f.index = catalog.QueueIndex{Catalog: f.c}
-	_, err = f.c.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "first")
+	f.index = f.c.QueueIndex()
+	_, err = f.c.Namespaces().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "first")
 	f.must(err)
 	return f
 }
@@ -48,7 +48,7 @@ func (f *indexFixture) removeIndex() {
 
 func (f *indexFixture) addQueue(source catalog.StreamRow, group string) meta.StreamName {
 	letters := meta.DeadLetterStream(source.Name, source.Incarnation, group)
-	_, _, err := f.c.StreamsHandle().Create(f.t.Context(), catalog.CreateStream{Name: letters, Shards: 2, QueueOf: source.Name})
+	_, _, err := f.c.Streams().Create(f.t.Context(), catalog.CreateStream{Name: letters, Shards: 2, QueueOf: source.Name})
 	f.must(err)
 	return letters
 }
@@ -89,7 +89,7 @@ func TestTheQueueIndexFollowsQueuesAndStreams(t *testing.T) {
 	f.addQueue(b, "x")
 	for _, letters := range queues {
 		f.expect("while both streams have a queue", "a/1", "b")
-		_, err := f.c.StreamsHandle().Delete(t.Context(), letters, 0)
+		_, err := f.c.Streams().Delete(t.Context(), letters, 0)
 		f.must(err)
 		f.must(f.index.Prune(t.Context(), a.Name))
 	}
@@ -131,7 +131,7 @@ func TestAStreamThatReturnsDuringABuildIsIndexed(t *testing.T) {
 	f.addQueue(lost, "q")
 	f.interrupt("queue-streams/", func() {
 		shard := catalog.ShardRow{ID: lost.Shard(0), State: catalog.ShardCreated, Lineage: 1}
-		f.must(f.c.StreamsHandle().Recreate(t.Context(), catalog.StreamShards{Stream: lost, Shards: []catalog.ShardRow{shard}}))
+		f.must(f.c.Streams().Recreate(t.Context(), catalog.StreamShards{Stream: lost, Shards: []catalog.ShardRow{shard}}))
 	})
 	if err := f.index.Build(t.Context()); !errors.Is(err, meta.ErrConflict) || f.complete() {
 		t.Fatalf("the build returned %v, want a conflict and an incomplete index", err)

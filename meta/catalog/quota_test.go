@@ -29,7 +29,7 @@ func TestStreamQuotaIsExact(t *testing.T) {
 			var creators sync.WaitGroup
 			for i := range 12 {
 				creators.Go(func() {
-					_, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name(fmt.Sprint(prefix, i))})
+					_, _, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: name(fmt.Sprint(prefix, i))})
 					if _, full := errors.AsType[*catalog.QuotaExceeded](err); err != nil && !full {
 						t.Errorf("error = %v, want none or the quota", err)
 					}
@@ -56,14 +56,14 @@ func TestQuotaOutlivesItsNamespace(t *testing.T) {
 	ctx := t.Context()
 	c := setUp(t, memkv.New(memkv.Options{}), catalog.Options{})
 	limitStreams(t, c, 1)
-	if err := c.NamespacesHandle().Delete(ctx, "logs"); err != nil {
+	if err := c.Namespaces().Delete(ctx, "logs"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.NamespacesHandle().Create(ctx, "logs", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := c.Namespaces().Create(ctx, "logs", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	create(t, c, "a")
-	if _, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name("b")}); !errors.Is(err, meta.ErrExhausted) {
+	if _, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: name("b")}); !errors.Is(err, meta.ErrExhausted) {
 		t.Errorf("error = %v, want the quota of the earlier namespace", err)
 	}
 }
@@ -88,7 +88,7 @@ func TestQuotasOnShardsAndNames(t *testing.T) {
 		}
 	}
 	create := func(stream string, shards uint32) error {
-		_, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name(stream), Shards: shards})
+		_, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: name(stream), Shards: shards})
 		return err
 	}
 	_, err := c.Quotas().Update(ctx, "logs", func(q *catalog.Quota) { q.Shards, q.Names = 5, 2 })
@@ -96,9 +96,9 @@ func TestQuotasOnShardsAndNames(t *testing.T) {
 	step("three shards", false, create("a", 3))
 	step("six shards", true, create("b", 3))
 	step("five shards", false, create("b", 2))
-	_, err = c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: name("b"), Shards: 3})
+	_, err = c.Streams().Grow(ctx, catalog.GrowStream{Name: name("b"), Shards: 3})
 	step("growth to six", true, err)
-	_, err = c.StreamsHandle().Delete(ctx, name("a"), 0)
+	_, err = c.Streams().Delete(ctx, name("a"), 0)
 	step("a delete", false, err)
 	step("a third name", true, create("c", 1))
 	step("a deleted name", false, create("a", 1))

@@ -65,7 +65,7 @@ func inLargeNamespace(t *testing.T, test func(*largeNamespace)) {
 		_, err := catalog.Initialize(n.ctx, n.kv, latestCluster())
 		n.must(err)
 		n.c = n.open()
-		_, err = n.c.NamespacesHandle().Create(n.ctx, "logs", catalog.NamespaceConfig{}, "")
+		_, err = n.c.Namespaces().Create(n.ctx, "logs", catalog.NamespaceConfig{}, "")
 		n.must(err)
 		for range manyStreams {
 			n.must(n.create(n.c))
@@ -90,13 +90,13 @@ func (n *largeNamespace) open() *catalog.Catalog {
 func (n *largeNamespace) await() { time.Sleep(10 * time.Second) }
 
 func (n *largeNamespace) create(c *catalog.Catalog) error {
-	_, _, err := c.StreamsHandle().Create(n.ctx, catalog.CreateStream{Name: name(fmt.Sprint("s", n.created.Add(1)-1))})
+	_, _, err := c.Streams().Create(n.ctx, catalog.CreateStream{Name: name(fmt.Sprint("s", n.created.Add(1)-1))})
 	return err
 }
 
 func (n *largeNamespace) remove(from, to int) {
 	for i := from; i < to; i++ {
-		_, err := n.c.StreamsHandle().Delete(n.ctx, name(fmt.Sprint("s", i)), 0)
+		_, err := n.c.Streams().Delete(n.ctx, name(fmt.Sprint("s", i)), 0)
 		n.must(err)
 	}
 }
@@ -214,16 +214,16 @@ func TestUsageOfALargeNamespace(t *testing.T) {
 
 func TestCreationInAFullCatalogWaitsForNoScan(t *testing.T) {
 	inLargeNamespace(t, func(n *largeNamespace) {
-		_, err := n.c.NamespacesHandle().Create(n.ctx, "small", catalog.NamespaceConfig{}, "")
+		_, err := n.c.Namespaces().Create(n.ctx, "small", catalog.NamespaceConfig{}, "")
 		n.must(err)
 		n.kv.full.Store(true)
 		n.kv.inRequests.Store(0)
 		want := catalog.CreateStream{Name: meta.StreamName{Namespace: "small", Name: "a"}}
-		if _, _, err := n.c.StreamsHandle().Create(n.ctx, want); !errors.Is(err, meta.ErrExhausted) {
+		if _, _, err := n.c.Streams().Create(n.ctx, want); !errors.Is(err, meta.ErrExhausted) {
 			n.Errorf("error before the shares are known = %v, want a full catalog", err)
 		}
 		n.await()
-		_, _, err = n.c.StreamsHandle().Create(n.ctx, want)
+		_, _, err = n.c.Streams().Create(n.ctx, want)
 		n.must(err)
 		if got := n.kv.inRequests.Load(); got > 100 {
 			n.Errorf("the creations read %d rows, want at most 100", got)
@@ -241,7 +241,7 @@ func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
 	for i := range notes {
 		notes[i] = catalog.Purge{Stream: meta.InternalStream(meta.InternalPrefixOf(name(fmt.Sprint("s", i))) + "queue"), Incarnation: 1}
 	}
-	if err := c.PackPurgesHandle().Add(ctx, notes); err != nil {
+	if err := c.PackPurges().Add(ctx, notes); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.PurgesHandle().MakeWhole(ctx, name("s7")); err != nil {
@@ -267,7 +267,7 @@ func TestRecountRaisesASmallCount(t *testing.T) {
 		n.must(err)
 		attach := func(source int, owner string) error {
 			stream := meta.DeadLetterStream(name(fmt.Sprint("s", source)), 1, "group")
-			_, _, err := n.c.StreamsHandle().Create(n.ctx, catalog.CreateStream{Name: stream, Shards: 1, Owner: owner})
+			_, _, err := n.c.Streams().Create(n.ctx, catalog.CreateStream{Name: stream, Shards: 1, Owner: owner})
 			return err
 		}
 		n.must(attach(0, "logs"))

@@ -15,38 +15,38 @@ func TestSnapshotsAreNumberedAndTakenOneByOne(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		ctx := t.Context()
 		c := setUp(t, kv, catalog.Options{})
-		first, err := c.SnapshotsHandle().Begin(ctx, "b1", 7, false)
+		first, err := c.Snapshots().Begin(ctx, "b1", 7, false)
 		if err != nil || first.ID.String() != "3-1" || first.State != catalog.SnapshotTaking {
 			t.Fatalf("%+v, %v", first, err)
 		}
-		if _, err := c.SnapshotsHandle().Begin(ctx, "b2", 8, true); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.Snapshots().Begin(ctx, "b2", 8, true); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("two at a time: %v", err)
 		}
 		kept := first
 		kept.State, kept.Streams = catalog.SnapshotKept, 9
 		for range 2 { // as after a lost answer
-			if err := c.SnapshotsHandle().Write(ctx, first, &kept); err != nil {
+			if err := c.Snapshots().Write(ctx, first, &kept); err != nil {
 				t.Fatal(err)
 			}
 		}
 		other := first
 		other.State = catalog.SnapshotGone
-		if err := c.SnapshotsHandle().Write(ctx, first, &other); !errors.Is(err, meta.ErrConflict) {
+		if err := c.Snapshots().Write(ctx, first, &other); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("over another's change: %v", err)
 		}
-		if second, err := c.SnapshotsHandle().Begin(ctx, "b2", 8, true); err != nil || second.ID.Number != 2 {
+		if second, err := c.Snapshots().Begin(ctx, "b2", 8, true); err != nil || second.ID.Number != 2 {
 			t.Errorf("%+v, %v", second, err)
 		}
-		rows, err := c.SnapshotsHandle().List(ctx)
+		rows, err := c.Snapshots().List(ctx)
 		if err != nil || len(rows) != 2 || rows[0].Streams != 9 {
 			t.Fatalf("%+v, %v", rows, err)
 		}
 		for range 2 {
-			if err := c.SnapshotsHandle().Write(ctx, rows[0], nil); err != nil {
+			if err := c.Snapshots().Write(ctx, rows[0], nil); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if rows, err = c.SnapshotsHandle().List(ctx); err != nil || len(rows) != 1 {
+		if rows, err = c.Snapshots().List(ctx); err != nil || len(rows) != 1 {
 			t.Errorf("%+v, %v", rows, err)
 		}
 	})
@@ -59,7 +59,7 @@ func TestEachStreamAsOfARevision(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{})
 		want := map[meta.StreamName]uint32{}
 		add := func(n string, shards uint32) {
-			if _, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name(n), Shards: shards}); err != nil {
+			if _, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: name(n), Shards: shards}); err != nil {
 				t.Fatal(err)
 			}
 			want[name(n)] = shards
@@ -81,7 +81,7 @@ func TestEachStreamAsOfARevision(t *testing.T) {
 
 		var export catalog.Export
 		got, last := map[meta.StreamName]uint32{}, ""
-		for s, err := range c.StreamsHandle().Each(ctx, at) {
+		for s, err := range c.Streams().Each(ctx, at) {
 			if err != nil {
 				t.Fatal(err)
 			}

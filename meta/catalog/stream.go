@@ -128,11 +128,11 @@ func (x Streams) createOnce(ctx context.Context, want CreateStream, request stri
 	if err != nil {
 		return StreamRow{}, err
 	}
-	stone, stoneAt, now, err := x.c.TombstonesHandle().read(ctx, want.Name)
+	stone, stoneAt, now, err := x.c.Tombstones().read(ctx, want.Name)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	folded, sameFolded, err := x.c.TombstonesHandle().foldedFloor(ctx)
+	folded, sameFolded, err := x.c.Tombstones().foldedFloor(ctx)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -166,7 +166,7 @@ func (x Streams) createOnce(ctx context.Context, want CreateStream, request stri
 	if err != nil {
 		return StreamRow{}, err
 	}
-	indexed, err := QueueIndex{x.c}.add(ctx, want.QueueOf)
+	indexed, err := x.c.QueueIndex().add(ctx, want.QueueOf)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -273,7 +273,7 @@ func (c *Catalog) Stream(ctx context.Context, n meta.StreamName) (StreamRow, err
 	if found {
 		return decodeStream(kv)
 	}
-	t, _, _, err := c.TombstonesHandle().read(ctx, n)
+	t, _, _, err := c.Tombstones().read(ctx, n)
 	if err != nil {
 		return StreamRow{}, err
 	}

@@ -76,7 +76,7 @@ func TestN2_RacingCreatesAndDeletes(t *testing.T) {
 				for range 130 {
 					n := name(fmt.Sprint("s", rng.IntN(2)))
 					if rng.IntN(2) == 0 {
-						row, created, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: n})
+						row, created, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: n})
 						if err != nil && !errors.Is(err, meta.ErrExists) {
 							t.Error(err)
 						}
@@ -92,7 +92,7 @@ func TestN2_RacingCreatesAndDeletes(t *testing.T) {
 						mu.Unlock()
 						continue
 					}
-					d, err := c.StreamsHandle().Delete(t.Context(), n, 0)
+					d, err := c.Streams().Delete(t.Context(), n, 0)
 					if err != nil && !errors.Is(err, meta.ErrNotFound) {
 						t.Error(err)
 					}
@@ -112,10 +112,10 @@ func TestN2_RacingCreatesAndDeletes(t *testing.T) {
 					t.Errorf("%s: incarnation %d was handed out %d times", n, i, times)
 				}
 			}
-			if _, err := c.StreamsHandle().Delete(t.Context(), n, 0); err != nil && !errors.Is(err, meta.ErrNotFound) {
+			if _, err := c.Streams().Delete(t.Context(), n, 0); err != nil && !errors.Is(err, meta.ErrNotFound) {
 				t.Error(err)
 			}
-			if stone, err := c.TombstonesHandle().Get(t.Context(), n); err != nil || stone.Through < last[n] {
+			if stone, err := c.Tombstones().Get(t.Context(), n); err != nil || stone.Through < last[n] {
 				t.Errorf("%s: tombstone %d, newest incarnation %d, %v", n, stone.Through, last[n], err)
 			}
 		}
@@ -155,7 +155,7 @@ func TestN7_OneTombstoneForever(t *testing.T) {
 			last = create(t, c, "a/b").Incarnation
 			remove(t, c, "a/b")
 		}
-		stones, next, err := c.TombstonesHandle().List(t.Context(), "logs", "", "", 0)
+		stones, next, err := c.Tombstones().List(t.Context(), "logs", "", "", 0)
 		want := []meta.Tombstone{{Stream: name("a/b"), Through: last}}
 		if err != nil || next != "" || cmp.Diff(want, stones) != "" {
 			t.Errorf("tombstones %v, want %v (%v)", stones, want, err)
@@ -170,22 +170,22 @@ func TestCreateIsIdempotent(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		req := catalog.CreateStream{Name: name("a"), Shards: 3, Request: "r1"}
-		first, created, err := c.StreamsHandle().Create(t.Context(), req)
+		first, created, err := c.Streams().Create(t.Context(), req)
 		if err != nil || !created {
 			t.Fatal(created, err)
 		}
-		again, created, err := c.StreamsHandle().Create(t.Context(), req)
+		again, created, err := c.Streams().Create(t.Context(), req)
 		if err != nil || created || cmp.Diff(first, again) != "" {
 			t.Errorf("repeated: created %v, %v\n%s", created, err, cmp.Diff(first, again))
 		}
 		req.Request = "r2"
-		if _, _, err := c.StreamsHandle().Create(t.Context(), req); !errors.Is(err, meta.ErrExists) {
+		if _, _, err := c.Streams().Create(t.Context(), req); !errors.Is(err, meta.ErrExists) {
 			t.Errorf("another request: %v", err)
 		}
-		if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "none", Name: "a"}}); !errors.Is(err, meta.ErrNotFound) {
+		if _, _, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "none", Name: "a"}}); !errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("no namespace: %v", err)
 		}
-		if _, err := c.StreamsHandle().Delete(t.Context(), name("a"), first.Incarnation+1); !errors.Is(err, meta.ErrDeleted) {
+		if _, err := c.Streams().Delete(t.Context(), name("a"), first.Incarnation+1); !errors.Is(err, meta.ErrDeleted) {
 			t.Errorf("deleting another incarnation: %v", err)
 		}
 	})
@@ -195,7 +195,7 @@ func TestCreateIsIdempotent(t *testing.T) {
 func TestSixtyFourShards(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
-		row, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("a"), Shards: meta.MaxShards})
+		row, _, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: name("a"), Shards: meta.MaxShards})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -222,7 +222,7 @@ func TestSixtyFourShards(t *testing.T) {
 		if p, _ := kv.Range(t.Context(), kvstore.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 0 {
 			t.Errorf("%d assignments outlived the stream", len(p.Items))
 		}
-		if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {
+		if _, _, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("%d shards: %v", meta.ShardLimit+1, err)
 		}
 	})
@@ -235,7 +235,7 @@ func TestLostAnswersOfCreateAndDelete(t *testing.T) {
 			kv := memkv.New(memkv.Options{})
 			c := setUp(t, kv, catalog.Options{})
 			kv.Inject(f)
-			row, created, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("a")})
+			row, created, err := c.Streams().Create(t.Context(), catalog.CreateStream{Name: name("a")})
 			if err != nil || !created {
 				t.Fatalf("create: %v, %v", created, err)
 			}
@@ -243,7 +243,7 @@ func TestLostAnswersOfCreateAndDelete(t *testing.T) {
 				t.Error("a create landed twice")
 			}
 			kv.Inject(f)
-			d, err := c.StreamsHandle().Delete(t.Context(), name("a"), 0)
+			d, err := c.Streams().Delete(t.Context(), name("a"), 0)
 			if err != nil || d.Tombstone.Through != row.Incarnation {
 				t.Fatalf("delete: %+v, %v", d, err)
 			}
@@ -265,7 +265,7 @@ func TestLateCreateAfterDelete(t *testing.T) {
 	c := setUp(t, kv, catalog.Options{})
 	kv.Inject(memkv.LandLate)
 	impatient := reopen(t, kv, catalog.Options{Retry: time.Nanosecond})
-	if _, _, err := impatient.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("a")}); !errors.Is(err, meta.ErrUnknown) {
+	if _, _, err := impatient.Streams().Create(t.Context(), catalog.CreateStream{Name: name("a")}); !errors.Is(err, meta.ErrUnknown) {
 		t.Fatalf("%v, want ErrUnknown", err)
 	}
 	create(t, c, "a")
@@ -290,7 +290,7 @@ func TestListAndUpdate(t *testing.T) {
 		create(t, c, "zoo")
 		var got []string
 		for cursor := ""; ; {
-			rows, next, err := c.StreamsHandle().List(t.Context(), "logs", "app/", cursor, 10)
+			rows, next, err := c.Streams().List(t.Context(), "logs", "app/", cursor, 10)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -306,14 +306,14 @@ func TestListAndUpdate(t *testing.T) {
 		}
 		row, _ := c.Stream(t.Context(), name("zoo"))
 		cfg := catalog.StreamConfig{SegmentBytes: 2 << 20, SegmentAge: time.Minute}
-		next, err := c.StreamsHandle().Update(t.Context(), name("zoo"), cfg, row.Revision)
+		next, err := c.Streams().Update(t.Context(), name("zoo"), cfg, row.Revision)
 		if err != nil || !next.Config.Equal(cfg) || next.Incarnation != row.Incarnation {
 			t.Errorf("update: %+v, %v", next, err)
 		}
-		if _, err := c.StreamsHandle().Update(t.Context(), name("zoo"), catalog.StreamConfig{}, row.Revision); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.Streams().Update(t.Context(), name("zoo"), catalog.StreamConfig{}, row.Revision); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("an update of an old reading: %v", err)
 		}
-		if _, err := c.StreamsHandle().Update(t.Context(), name("zoo"), catalog.StreamConfig{SegmentBytes: 5}, 0); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.Streams().Update(t.Context(), name("zoo"), catalog.StreamConfig{SegmentBytes: 5}, 0); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("a segment of 5 bytes: %v", err)
 		}
 	})
@@ -326,7 +326,7 @@ func TestNamespaceDeleteRacesCreate(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{})
 		d := reopen(t, &between{KV: kv, do: func() { create(t, c, "late") }}, catalog.Options{Twins: twins})
-		deleteErr = d.NamespacesHandle().Delete(t.Context(), "logs")
+		deleteErr = d.Namespaces().Delete(t.Context(), "logs")
 		_, streamErr := c.Stream(t.Context(), name("late"))
 		_, nsErr := c.Namespace(t.Context(), "logs")
 		return deleteErr, streamErr == nil && nsErr != nil
@@ -342,14 +342,14 @@ func TestNamespaceDeleteRacesCreate(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		create(t, c, "a")
-		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
+		if err := c.Namespaces().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("with a stream: %v", err)
 		}
 		remove(t, c, "a")
-		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); err != nil {
+		if err := c.Namespaces().Delete(t.Context(), "logs"); err != nil {
 			t.Error(err)
 		}
-		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrNotFound) {
+		if err := c.Namespaces().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("again: %v", err)
 		}
 	})

@@ -21,7 +21,7 @@ func TestAnAbandonIsJournaledAndExported(t *testing.T) {
 	first := meta.BranchLineage(clusterRow.Generation, clusterRow.ID)
 	var got, want []catalog.ShardTimeline
 	for _, name := range []string{"a", "untouched", "z"} {
-		stream, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
+		stream, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
 		must(err)
 		row := grant(t, c, stream, "n1")
 		if row.Lineage != first {
@@ -38,7 +38,7 @@ func TestAnAbandonIsJournaledAndExported(t *testing.T) {
 		forks := []meta.Fork{{Lineage: first, Next: 5, Mark: 3, Kept: 7}}
 		want = append(want, catalog.ShardTimeline{Shard: row.ID, Timeline: meta.Timeline{Lineage: first + 1, Forks: forks}})
 	}
-	for s, err := range c.StreamsHandle().Each(ctx, 0) {
+	for s, err := range c.Streams().Each(ctx, 0) {
 		must(err)
 		got = append(got, s.Timelines...)
 	}

@@ -68,15 +68,15 @@ func TestTopicSettingsAreStoredAtLevel2(t *testing.T) {
 	for _, config := range []catalog.StreamConfig{{UnlimitedAge: true}, {UnlimitedBytes: true}, {MaxBatchBytes: 100}, {Properties: catalog.Properties{"a": "b"}}} {
 		ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
 		plain, topic := meta.StreamName{Namespace: "n", Name: "s"}, meta.StreamName{Namespace: "n", Name: "t"}
-		if _, err := c.NamespacesHandle().Create(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
+		if _, err := c.Namespaces().Create(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: plain}); err != nil {
+		if _, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: plain}); err != nil {
 			t.Fatal(err)
 		}
 		store := func() (createErr, updateErr error) {
-			_, _, createErr = c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: topic, Config: config})
-			_, updateErr = c.StreamsHandle().Update(ctx, plain, config, 0)
+			_, _, createErr = c.Streams().Create(ctx, catalog.CreateStream{Name: topic, Config: config})
+			_, updateErr = c.Streams().Update(ctx, plain, config, 0)
 			return createErr, updateErr
 		}
 		if err := errors.Join(store()); err != nil {
@@ -85,7 +85,7 @@ func TestTopicSettingsAreStoredAtLevel2(t *testing.T) {
 		if row, err := c.Stream(ctx, topic); err != nil || !row.Config.Equal(config) || !strings.HasPrefix(string(catalog.EncodeStream(row)), `{"level":2,`) {
 			t.Errorf("stored row = %s (error %v), want %+v at level 2", catalog.EncodeStream(row), err, config)
 		}
-		if _, err := c.NamespacesHandle().Create(ctx, "m", catalog.NamespaceConfig{Defaults: config}, ""); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.Namespaces().Create(ctx, "m", catalog.NamespaceConfig{Defaults: config}, ""); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("%+v as a namespace's defaults: error = %v, want invalid", config, err)
 		}
 	}

@@ -26,8 +26,8 @@ func TestSettingErrorsHaveUnits(t *testing.T) {
 
 func TestAFailedDeleteDoesNotAdviseCreating(t *testing.T) {
 	c := reopen(t, releasedStore(t), catalog.Options{})
-	_, err := c.StreamsHandle().Delete(t.Context(), meta.StreamName{Namespace: "n", Name: "s"}, 0)
-	for _, err := range []error{err, c.NamespacesHandle().Delete(t.Context(), "n")} {
+	_, err := c.Streams().Delete(t.Context(), meta.StreamName{Namespace: "n", Name: "s"}, 0)
+	for _, err := range []error{err, c.Namespaces().Delete(t.Context(), "n")} {
 		if !errors.Is(err, meta.ErrNotFound) || strings.Contains(err.Error(), "create") {
 			t.Errorf("error = %v, want not found, without advice to create", err)
 		}

@@ -30,8 +30,8 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 	c, err := catalog.Open(ctx, member, catalog.Options{})
 	must(nil, err)
 	create := func(namespace, name string) (catalog.StreamRow, error) {
-		must(c.NamespacesHandle().Create(ctx, namespace, catalog.NamespaceConfig{}, "once"))
-		row, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: name}, Shards: 16})
+		must(c.Namespaces().Create(ctx, namespace, catalog.NamespaceConfig{}, "once"))
+		row, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: name}, Shards: 16})
 		return row, err
 	}
 	large, err := create("large", "first")
@@ -45,8 +45,8 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 		c, err = catalog.Open(ctx, kv, catalog.Options{})
 		must(nil, err)
 		_, created := create("large", "second")
-		_, grown := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: large.Name, Shards: 17})
-		_, updated := c.StreamsHandle().Update(ctx, large.Name, catalog.StreamConfig{Properties: catalog.Properties{"a": strings.Repeat("b", 1000)}}, 0)
+		_, grown := c.Streams().Grow(ctx, catalog.GrowStream{Name: large.Name, Shards: 17})
+		_, updated := c.Streams().Update(ctx, large.Name, catalog.StreamConfig{Properties: catalog.Properties{"a": strings.Repeat("b", 1000)}}, 0)
 		for _, err := range []error{created, grown, updated} {
 			if !errors.Is(err, meta.ErrExhausted) {
 				t.Errorf("store %d: the largest namespace got %v, want a full catalog", i, err)

@@ -29,10 +29,10 @@ func TestRewindUnderARunningBroker(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.NamespacesHandle().Create(ctx, "logs", catalog.NamespaceConfig{}, "r"); err != nil {
+		if _, err := c.Namespaces().Create(ctx, "logs", catalog.NamespaceConfig{}, "r"); err != nil {
 			t.Fatal(err)
 		}
-		row, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: stream}})
+		row, _, err := c.Streams().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: stream}})
 		if err != nil {
 			t.Fatal(err)
 		}

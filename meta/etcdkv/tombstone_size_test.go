@@ -25,7 +25,7 @@ func TestTombstoneSize(t *testing.T) {
 	}
 	for i := range tombstones {
 		name := meta.StreamName{Namespace: "jobs", Name: fmt.Sprintf("%035d", i)}
-		if err := cat.TombstonesHandle().Raise(t.Context(), meta.Tombstone{Stream: name, Through: 1_800_000_000_000_000}); err != nil {
+		if err := cat.Tombstones().Raise(t.Context(), meta.Tombstone{Stream: name, Through: 1_800_000_000_000_000}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -191,7 +191,7 @@ func BenchmarkQuotaProposals(b *testing.B) {
 	must(nil, catalog.NewPager(c, paged.PagerOptions{}).Round(b.Context()))
 	proposals := func(quota catalog.Quota) float64 {
 		namespace := "n" + randomHex(8)
-		must(c.NamespacesHandle().Create(b.Context(), namespace, catalog.NamespaceConfig{}, ""))
+		must(c.Namespaces().Create(b.Context(), namespace, catalog.NamespaceConfig{}, ""))
 		must(c.Quotas().Update(b.Context(), namespace, func(q *catalog.Quota) { *q = quota }))
 		before := committedProposals(b)
 		var taken atomic.Int64
@@ -199,7 +199,7 @@ func BenchmarkQuotaProposals(b *testing.B) {
 		for range 64 {
 			callers.Go(func() {
 				for taken.Add(1) <= 1000 {
-					_, _, err := c.StreamsHandle().Create(b.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: randomHex(16)}})
+					_, _, err := c.Streams().Create(b.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: randomHex(16)}})
 					must(nil, err)
 				}
 			})

@@ -37,10 +37,10 @@ func (n *Node) CreateWith(name string, cfg catalog.StreamConfig) meta.ShardID {
 		n.T.Fatal(err)
 	}
 	ctx := n.Context()
-	if _, err := n.Catalog.NamespacesHandle().Create(ctx, s.Namespace, catalog.NamespaceConfig{}, ""); err != nil && !errors.Is(err, meta.ErrExists) {
+	if _, err := n.Catalog.Namespaces().Create(ctx, s.Namespace, catalog.NamespaceConfig{}, ""); err != nil && !errors.Is(err, meta.ErrExists) {
 		n.T.Fatal(err)
 	}
-	row, _, err := n.Catalog.StreamsHandle().Create(ctx, catalog.CreateStream{Name: s, Shards: 1, Config: cfg})
+	row, _, err := n.Catalog.Streams().Create(ctx, catalog.CreateStream{Name: s, Shards: 1, Config: cfg})
 	if err != nil {
 		n.T.Fatal(err)
 	}

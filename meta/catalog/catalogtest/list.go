@@ -20,7 +20,7 @@ func PurgeChecks(ctx context.Context, c *catalog.Catalog) ([]catalog.PurgeRow, e
 
 // PackPurges returns the notes of the deleted incarnations that packs may hold.
 func PackPurges(ctx context.Context, c *catalog.Catalog) ([]catalog.PackPurge, error) {
-	return collect(c.PackPurgesHandle().Pages(ctx))
+	return collect(c.PackPurges().Pages(ctx))
 }
 
 func collect[Row any](pages iter.Seq2[[]Row, error]) (rows []Row, _ error) {

@@ -11,7 +11,7 @@ import (
 // CreateAttached returns the first shard of the internal stream of a group, which it creates if necessary.
 func (c *Core) CreateAttached(ctx context.Context, source meta.StreamName, incarnation meta.Incarnation, group string, r catalog.CreateStream) (meta.ShardID, error) {
 	r.Name = meta.DeadLetterStream(source, incarnation, group)
-	row, _, err := c.Catalog.StreamsHandle().Create(ctx, r)
+	row, _, err := c.Catalog.Streams().Create(ctx, r)
 	if errors.Is(err, meta.ErrExists) {
 		row, err = c.Catalog.Stream(ctx, r.Name)
 	}

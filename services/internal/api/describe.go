@@ -37,7 +37,7 @@ func (c *Core) DescribeStream(ctx context.Context, by Caller, name string) (_ St
 // EachStream visits the streams of a namespace whose names begin with a prefix.
 func (c *Core) EachStream(ctx context.Context, namespace, prefix string, visit func(catalog.StreamRow)) error {
 	for after := ""; ; {
-		rows, next, err := c.Catalog.StreamsHandle().List(ctx, namespace, prefix, after, 0)
+		rows, next, err := c.Catalog.Streams().List(ctx, namespace, prefix, after, 0)
 		for _, row := range rows {
 			visit(row)
 		}

@@ -24,7 +24,7 @@ func (s Server) NamespaceExists(ctx context.Context, name string) (bool, error) 
 
 // EachFlatName visits the streams of a namespace that have no "/" in their names.
 func (s Server) EachFlatName(ctx context.Context, namespace string, visit func(meta.StreamName)) error {
-	for row, err := range s.core.Catalog.StreamsHandle().Flat(ctx, namespace) {
+	for row, err := range s.core.Catalog.Streams().Flat(ctx, namespace) {
 		if err != nil {
 			return err
 		}

@@ -21,7 +21,7 @@ func (c *Core) VisibleNamespaces(ctx context.Context, by Caller, prefix, after s
 		return nil, "", err
 	}
 	if all {
-		return c.Catalog.NamespacesHandle().List(ctx, prefix, after, size)
+		return c.Catalog.Namespaces().List(ctx, prefix, after, size)
 	}
 	for _, name := range names {
 		if name <= after || !strings.HasPrefix(name, prefix) {
@@ -53,7 +53,7 @@ func (c *Core) VisibleStreams(ctx context.Context, by Caller, prefix string, aft
 		return nil, false, err
 	}
 	if all {
-		return c.Catalog.StreamsHandle().ListAll(ctx, prefix, after, size)
+		return c.Catalog.Streams().ListAll(ctx, prefix, after, size)
 	}
 	for _, t := range targets {
 		part, err := c.streamsOf(ctx, t, prefix, after, size+1)
@@ -88,7 +88,7 @@ func (c *Core) streamsOf(ctx context.Context, t access.Target, prefix string, af
 		return nil, nil
 	}
 	if t.Extent != access.OneStream {
-		rows, _, err := c.Catalog.StreamsHandle().ListAll(ctx, first.String(), after, limit)
+		rows, _, err := c.Catalog.Streams().ListAll(ctx, first.String(), after, limit)
 		return rows, err
 	}
 	row, err := c.Catalog.Stream(ctx, first)

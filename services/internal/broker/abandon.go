@@ -206,7 +206,7 @@ func (b *Broker) noteLostClose(ctx context.Context, id meta.ShardID) error {
 		return err
 	}
 	defer b.streams.Forget(id.Stream)
-	return b.opts.Catalog.StreamsHandle().NoteOpen(ctx, row)
+	return b.opts.Catalog.Streams().NoteOpen(ctx, row)
 }
 
 // succeed re-forms the shard under this directory's new storage id, from the

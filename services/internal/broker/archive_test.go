@@ -429,7 +429,7 @@ func TestChangedSettingsReachTheArchiver(t *testing.T) {
 	n := c.Nodes[0]
 	id := n.Create("logs/app")
 	n.Append(id, "a")
-	if _, err := n.Catalog.UpdateStream(c.Context(), id.Stream, catalog.StreamConfig{SegmentAge: time.Second}, 0); err != nil {
+	if _, err := n.Catalog.Streams().Update(c.Context(), id.Stream, catalog.StreamConfig{SegmentAge: time.Second}, 0); err != nil {
 		t.Fatal(err)
 	}
 	n.Broker.Streams().Forget(id.Stream)

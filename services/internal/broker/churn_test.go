@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -59,7 +60,7 @@ func (c *churn) do(r *rand.Rand, value string) {
 			c.expected("delete", err)
 			return
 		}
-		row, _, err := c.n.Catalog.Create(ctx, catalog.CreateStream{Name: id.Stream, Shards: 1})
+		row, _, err := c.n.Catalog.Streams().Create(ctx, catalog.CreateStream{Name: id.Stream, Shards: 1})
 		if err != nil {
 			c.t.Errorf("create: %v", err)
 			return
@@ -165,7 +166,7 @@ func TestC1_EverythingAtOnce(t *testing.T) {
 		c.check()
 	}
 	n.Cluster().Eventually("the purges", func() bool {
-		left, err := n.Catalog.Purges(n.Cluster().Context(), catalog.Purge{}, 10)
+		left, err := catalogtest.OpenPurges(n.Cluster().Context(), n.Catalog)
 		return err == nil && len(left) == 0
 	})
 	if got := n.Broker.Shards(); got != len(c.living) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
@@ -27,7 +28,7 @@ func newCuts(nodes int) cuts { return make(cuts, nodes) }
 
 // wrap is the [nodetest.Tune] that applies the cuts.
 func (w cuts) wrap(n *nodetest.Node, o *node.Options) {
-	nodetest.WrapCatalog(func(_ *nodetest.Node, kv catalog.KV) catalog.KV { return cutKV{kv, &w[index(n)]} })(n, o)
+	nodetest.WrapCatalog(func(_ *nodetest.Node, kv kvstore.KV) kvstore.KV { return cutKV{kv, &w[index(n)]} })(n, o)
 }
 
 func (w cuts) set(c *nodetest.Cluster, n *nodetest.Node, away bool) {
@@ -37,18 +38,18 @@ func (w cuts) set(c *nodetest.Cluster, n *nodetest.Node, away bool) {
 // lateRows answers one transaction on a shard's row with "unknown", and carries it out
 // when it is told to.
 type lateRows struct {
-	catalog.KV
+	kvstore.KV
 	armed atomic.Bool
 	mu    sync.Mutex
-	late  []catalog.Transaction
+	late  []kvstore.Transaction
 }
 
-func (l *lateRows) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
-	if slices.ContainsFunc(t.Then, func(o catalog.Op) bool { return strings.HasPrefix(o.Key, "shards/") }) && l.armed.Swap(false) {
+func (l *lateRows) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+	if slices.ContainsFunc(t.Then, func(o kvstore.Op) bool { return strings.HasPrefix(o.Key, "shards/") }) && l.armed.Swap(false) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.late = append(l.late, t)
-		return catalog.Result{}, meta.Errorf(meta.ErrUnknown, "the answer was lost")
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnknown, "the answer was lost")
 	}
 	return l.KV.Commit(ctx, t)
 }
@@ -126,7 +127,7 @@ func staleController(t *testing.T, twins catalog.Twins) (err error) {
 
 		f.Cut(f.joins, f.lags)
 		old, boot := f.leaves.Broker.Identity()
-		_, failed := f.leaves.Catalog.Grant(t.Context(), f.row, old, boot, nil)
+		_, failed := f.leaves.Catalog.Shards().Grant(t.Context(), f.row, old, boot, nil)
 		t.Logf("the old reading's grant: %v", failed)
 		time.Sleep(5 * time.Second)
 		f.Heal(f.joins, f.lags)
@@ -182,7 +183,7 @@ func TestE25_MembersAreNotRegistrations(t *testing.T) {
 func lateChange(t *testing.T, twins catalog.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		rows := make([]*lateRows, 4)
-		f := newFour(t, nodetest.Options{Tune: brokertest.MutatedCatalog(twins)}, nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+		f := newFour(t, nodetest.Options{Tune: brokertest.MutatedCatalog(twins)}, nodetest.WrapCatalog(func(n *nodetest.Node, kv kvstore.KV) kvstore.KV {
 			rows[index(n)] = &lateRows{KV: kv}
 			return rows[index(n)]
 		}))
@@ -213,30 +214,30 @@ func TestE26_AChangeThatLandsLate(t *testing.T) {
 // oldKV shows one broker an older catalog, as a member of the store does that came back
 // from a damaged or outdated copy of its own, and takes nothing from it.
 type oldKV struct {
-	catalog.KV
+	kvstore.KV
 	old  *memkv.Store
 	show atomic.Bool
 	// catchingUp keeps writes out a moment longer, so that none is applied that was prepared from old rows.
 	catchingUp atomic.Bool
 }
 
-func (o *oldKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (o *oldKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if o.show.Load() {
 		return o.old.Get(ctx, key)
 	}
 	return o.KV.Get(ctx, key)
 }
 
-func (o *oldKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (o *oldKV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if o.show.Load() {
 		return o.old.Range(ctx, r)
 	}
 	return o.KV.Range(ctx, r)
 }
 
-func (o *oldKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (o *oldKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if o.show.Load() || o.catchingUp.Load() {
-		return catalog.Result{}, meta.Errorf(meta.ErrUnavailable, "no quorum")
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnavailable, "no quorum")
 	}
 	return o.KV.Commit(ctx, t)
 }
@@ -248,7 +249,7 @@ func (o *oldKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 func TestB130_ABrokerWithAnOlderCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		views := make([]*oldKV, 3)
-		c := trio(t, nodetest.Options{}, nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+		c := trio(t, nodetest.Options{}, nodetest.WrapCatalog(func(n *nodetest.Node, kv kvstore.KV) kvstore.KV {
 			views[index(n)] = &oldKV{KV: kv, old: memkv.New(memkv.Options{})}
 			return views[index(n)]
 		}))
@@ -287,7 +288,7 @@ func TestB128_ManyShards(t *testing.T) {
 		c := trio(t, nodetest.Options{})
 		c.Nodes[0].Create("logs/other")
 		name := meta.StreamName{Namespace: "logs", Name: "wide"}
-		row, _, err := c.Nodes[0].Catalog.Create(t.Context(), catalog.CreateStream{Name: name, Shards: 64})
+		row, _, err := c.Nodes[0].Catalog.Streams().Create(t.Context(), catalog.CreateStream{Name: name, Shards: 64})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,25 +9,25 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // gatedRows holds a transaction on a shard's row back, when it is told to.
 type gatedRows struct {
-	catalog.KV
+	kvstore.KV
 	next    chan struct{} // holds one token: the next one is held
 	arrived chan struct{}
 	release chan struct{}
 }
 
-func newGatedRows(kv catalog.KV) *gatedRows {
+func newGatedRows(kv kvstore.KV) *gatedRows {
 	return &gatedRows{KV: kv, next: make(chan struct{}, 1), arrived: make(chan struct{}), release: make(chan struct{})}
 }
 
-func (g *gatedRows) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
-	if slices.ContainsFunc(t.Then, func(o catalog.Op) bool { return strings.HasPrefix(o.Key, "shards/") }) {
+func (g *gatedRows) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+	if slices.ContainsFunc(t.Then, func(o kvstore.Op) bool { return strings.HasPrefix(o.Key, "shards/") }) {
 		select {
 		case <-g.next:
 			g.arrived <- struct{}{}
@@ -47,7 +47,7 @@ func (g *gatedRows) Commit(ctx context.Context, t catalog.Transaction) (catalog.
 func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gates := make([]*gatedRows, 4)
-		c := nodetest.Start(t, nodetest.Options{Brokers: 4}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv kvstore.KV) kvstore.KV {
 			gates[index(n)] = newGatedRows(kv)
 			return gates[index(n)]
 		})))
@@ -72,7 +72,7 @@ func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 		// As after an earlier change, the row says of all that there is that it is committed.
 		d, err := leader.Broker.Describe(t.Context(), id)
 		if err == nil {
-			_, err = leader.Catalog.NoteCommitted(t.Context(), d.Row, d.Copy.Commit)
+			_, err = leader.Catalog.Shards().NoteCommitted(t.Context(), d.Row, d.Copy.Commit)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -112,7 +112,7 @@ func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 func TestN4_ANewcomerThatNeverJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gates := make([]*gatedRows, 4)
-		c := nodetest.Start(t, nodetest.Options{Brokers: 4}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+		c := nodetest.Start(t, nodetest.Options{Brokers: 4}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv kvstore.KV) kvstore.KV {
 			gates[index(n)] = newGatedRows(kv)
 			return gates[index(n)]
 		})))
@@ -156,7 +156,7 @@ func TestE23_ARowThatMovedMeanwhile(t *testing.T) {
 		alone.Append(id, "0")
 		row, err := alone.Catalog.Shard(t.Context(), id)
 		if err == nil {
-			_, err = alone.Catalog.NoteCommitted(t.Context(), row, 1)
+			_, err = alone.Catalog.Shards().NoteCommitted(t.Context(), row, 1)
 		}
 		if err != nil || len(row.Members) != 1 {
 			t.Fatalf("%+v, %v", row, err)

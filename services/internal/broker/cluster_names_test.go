@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -228,7 +229,7 @@ func TestN8_EveryHolderIsTold(t *testing.T) {
 func equalEpochs(t *testing.T, twins replica.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		var away atomic.Bool
-		c := trio(t, nodetest.Options{Tune: brokertest.Mutated(broker.Twins{Cores: twins})}, nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+		c := trio(t, nodetest.Options{Tune: brokertest.Mutated(broker.Twins{Cores: twins})}, nodetest.WrapCatalog(func(n *nodetest.Node, kv kvstore.KV) kvstore.KV {
 			if index(n) == 2 {
 				return cutKV{deafKV{kv}, &away}
 			}

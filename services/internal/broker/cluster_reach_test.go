@@ -161,7 +161,7 @@ func TestAnIsolatedLeaderHandsOver(t *testing.T) {
 
 		// It does not keep an epoch that it is granted either.
 		self, boot := isolated.Broker.Identity()
-		if _, err := isolated.Catalog.Grant(t.Context(), shardRow(c, id), self, boot, nil); err != nil {
+		if _, err := isolated.Catalog.Shards().Grant(t.Context(), shardRow(c, id), self, boot, nil); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)

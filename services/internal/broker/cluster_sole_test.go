@@ -11,38 +11,38 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // laggingKV is a broker's connection to the catalog, with faults that a test turns on.
 type laggingKV struct {
-	catalog.KV
+	kvstore.KV
 	slowGets    atomic.Bool            // each answer takes a second
 	noBrokers   atomic.Bool            // the list of brokers cannot be read
 	afterCommit atomic.Pointer[func()] // runs after the next write of a shard's row, whose answer is then lost
 }
 
-func (k *laggingKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (k *laggingKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if k.slowGets.Load() {
 		defer time.Sleep(time.Second)
 	}
 	return k.KV.Get(ctx, key)
 }
 
-func (k *laggingKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (k *laggingKV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if k.noBrokers.Load() && strings.Contains(r.Prefix, "brokers") {
-		return catalog.Page{}, meta.ErrUnavailable
+		return kvstore.Page{}, meta.ErrUnavailable
 	}
 	return k.KV.Range(ctx, r)
 }
 
-func (k *laggingKV) Commit(ctx context.Context, tx catalog.Transaction) (catalog.Result, error) {
+func (k *laggingKV) Commit(ctx context.Context, tx kvstore.Transaction) (kvstore.Result, error) {
 	r, err := k.KV.Commit(ctx, tx)
 	if len(tx.Then) > 0 && strings.Contains(tx.Then[0].Key, "logs") {
 		if after := k.afterCommit.Swap(nil); after != nil {
 			(*after)()
-			return catalog.Result{}, meta.ErrUnknown
+			return kvstore.Result{}, meta.ErrUnknown
 		}
 	}
 	return r, err
@@ -58,7 +58,7 @@ type soleMember struct {
 
 func newSoleMember(t *testing.T) *soleMember {
 	c := &soleMember{}
-	c.Cluster = nodetest.Start(t, nodetest.Options{Brokers: 2, Flags: []string{"--replicas=1"}}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv catalog.KV) catalog.KV {
+	c.Cluster = nodetest.Start(t, nodetest.Options{Brokers: 2, Flags: []string{"--replicas=1"}}.With(nodetest.WrapCatalog(func(n *nodetest.Node, kv kvstore.KV) kvstore.KV {
 		c.kv[index(n)].KV = kv
 		return &c.kv[index(n)]
 	})))
@@ -77,7 +77,7 @@ func (c *soleMember) grant(wrongBoot bool, form ...meta.Member) {
 	}
 	row, err := c.other.Catalog.Shard(c.T.Context(), c.id)
 	if err == nil {
-		_, err = c.other.Catalog.Grant(c.T.Context(), row, self, boot, form)
+		_, err = c.other.Catalog.Shards().Grant(c.T.Context(), row, self, boot, form)
 	}
 	if err != nil {
 		c.T.Error(err)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
@@ -297,7 +297,7 @@ func TestW4_SmallFollowersDoNotStopALargeLeader(t *testing.T) {
 
 // cutKV is a catalog that one node may lose touch with.
 type cutKV struct {
-	catalog.KV
+	kvstore.KV
 	cut *atomic.Bool
 }
 
@@ -308,21 +308,21 @@ func (k cutKV) err() error {
 	return nil
 }
 
-func (k cutKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (k cutKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if err := k.err(); err != nil {
-		return catalog.KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	return k.KV.Get(ctx, key)
 }
 
-func (k cutKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (k cutKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if err := k.err(); err != nil {
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	return k.KV.Commit(ctx, t)
 }
 
-func (k cutKV) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
+func (k cutKV) KeepAlive(ctx context.Context, id kvstore.LeaseID) error {
 	if err := k.err(); err != nil {
 		return err
 	}
@@ -386,14 +386,14 @@ func TestADrainOutlivesTheLease(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Brokers: 2, Tune: away.wrap})
 		drains := func(n int) bool {
 			t.Helper()
-			rows, err := c.Nodes[0].Catalog.Brokers(t.Context())
+			rows, err := c.Nodes[0].Catalog.BrokersHandle().List(t.Context())
 			if err != nil || len(rows) != n {
 				t.Fatalf("%d brokers are registered, %v; want %d", len(rows), err, n)
 			}
 			return rows[n-1].Draining
 		}
 		time.Sleep(2 * time.Second)
-		if _, err := c.Nodes[0].Catalog.Drain(t.Context(), c.Nodes[1].ID, true); err != nil {
+		if _, err := c.Nodes[0].Catalog.BrokersHandle().Drain(t.Context(), c.Nodes[1].ID, true); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)

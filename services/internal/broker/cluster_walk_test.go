@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
@@ -269,7 +269,7 @@ func (w *clusterWalk) powerCut() {
 func (w *clusterWalk) answer() {
 	for range 100 {
 		_, _, _, _ = w.kv.Get(context.Background(), "any")
-		_, _ = w.kv.Commit(context.Background(), catalog.Transaction{})
+		_, _ = w.kv.Commit(context.Background(), kvstore.Transaction{})
 	}
 }
 

@@ -16,7 +16,7 @@ func (b *Broker) deleteDeadLetters(ctx context.Context, source meta.StreamName, 
 		return nil
 	}
 	for after := ""; ; {
-		rows, next, err := b.opts.Catalog.StreamsHandle().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(source, incarnation), after, 0)
+		rows, next, err := b.opts.Catalog.Streams().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(source, incarnation), after, 0)
 		if err != nil {
 			return fmt.Errorf("listing the dead-letter streams: %w", err)
 		}

@@ -10,17 +10,17 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // slowShardRead delays the answer to one read of a shard's row, so that the answer can be stale.
 type slowShardRead struct {
-	catalog.KV
+	kvstore.KV
 	armed atomic.Bool
 }
 
-func (kv *slowShardRead) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (kv *slowShardRead) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	item, found, at, err := kv.KV.Get(ctx, key)
 	if strings.HasPrefix(key, "shards/") && kv.armed.Swap(false) {
 		time.Sleep(2 * time.Second)
@@ -51,7 +51,7 @@ func TestRowReadBeforeADeleteDoesNotBringTheShardBack(t *testing.T) {
 				}
 
 				// The broker hears of this delete only through its watch.
-				if _, err := n.Catalog.Delete(c.Context(), id.Stream, id.Incarnation); err != nil {
+				if _, err := n.Catalog.Streams().Delete(c.Context(), id.Stream, id.Incarnation); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(3 * time.Second)

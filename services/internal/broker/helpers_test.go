@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/node/restore"
@@ -80,8 +81,8 @@ func fsync(mode wal.Mode) string {
 
 // intercept puts a store of the test between a single broker and its catalog. Link is the store's
 // field for the catalog behind it.
-func intercept(store catalog.KV, link *catalog.KV) nodetest.Tune {
-	return nodetest.WrapCatalog(func(_ *nodetest.Node, kv catalog.KV) catalog.KV {
+func intercept(store kvstore.KV, link *kvstore.KV) nodetest.Tune {
+	return nodetest.WrapCatalog(func(_ *nodetest.Node, kv kvstore.KV) kvstore.KV {
 		*link = kv
 		return store
 	})

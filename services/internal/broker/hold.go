@@ -126,7 +126,7 @@ func (b *Broker) adoptQueues(ctx context.Context, row *catalog.StreamRow, id met
 // queueStreams returns the internal streams of a stream's queues. Each queue has one.
 func (b *Broker) queueStreams(ctx context.Context, row *catalog.StreamRow) (names []meta.StreamName, _ error) {
 	for after := ""; ; {
-		rows, next, err := b.opts.Catalog.StreamsHandle().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(row.Name, row.Incarnation), after, 0)
+		rows, next, err := b.opts.Catalog.Streams().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(row.Name, row.Incarnation), after, 0)
 		if err != nil {
 			return nil, fmt.Errorf("listing the queues of stream %s: %w", row.Name, err)
 		}
@@ -217,7 +217,7 @@ func (b *Broker) holderOf(ctx context.Context, cached *catalog.StreamRow) (none 
 // Holds returns what queues and feeds keep beyond its time, in one stream or, if that is nil, in all. It reads up to
 // limit notes, and removes those that are out of date.
 func (b *Broker) Holds(ctx context.Context, of *catalog.StreamRow, limit int) (holds []catalog.Hold, more bool, _ error) {
-	notes := catalog.Holds{Catalog: b.opts.Catalog}
+	notes := b.opts.Catalog.Holds()
 	listed, more, err := notes.List(ctx, of, limit)
 	if err != nil {
 		return nil, false, err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -48,12 +49,12 @@ func heap() int64 {
 // populate makes streams and appends ten records to each.
 func populate(t testing.TB, n *nodetest.Node, streams int) []meta.ShardID {
 	ids := make([]meta.ShardID, streams)
-	if _, err := n.Catalog.CreateNamespace(t.Context(), "idle", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := n.Catalog.Namespaces().Create(t.Context(), "idle", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	for i := range ids {
 		name := meta.StreamName{Namespace: "idle", Name: fmt.Sprintf("stream-%06d", i)}
-		row, _, err := n.Catalog.Create(t.Context(), catalog.CreateStream{Name: name, Shards: 1})
+		row, _, err := n.Catalog.Streams().Create(t.Context(), catalog.CreateStream{Name: name, Shards: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,16 +134,16 @@ const idleFor = 15 * time.Minute
 
 // countedKV counts what is asked of the catalog's store.
 type countedKV struct {
-	catalog.KV
+	kvstore.KV
 	commits, ranges atomic.Int64
 }
 
-func (c *countedKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (c *countedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	c.commits.Add(1)
 	return c.KV.Commit(ctx, t)
 }
 
-func (c *countedKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (c *countedKV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	c.ranges.Add(1)
 	return c.KV.Range(ctx, r)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
@@ -23,13 +24,13 @@ const electionsAtOnce = 128
 
 // heldGrants is a catalog whose changes of shards wait for release once armed is set.
 type heldGrants struct {
-	catalog.KV
+	kvstore.KV
 	armed   atomic.Bool
 	arrived atomic.Int32
 	release chan struct{}
 }
 
-func (h *heldGrants) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (h *heldGrants) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if h.armed.Load() && strings.Contains(fmt.Sprint(t), "shards/") {
 		h.arrived.Add(1)
 		<-h.release

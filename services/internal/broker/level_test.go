@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -68,7 +68,7 @@ func firstLevel(t *testing.T) []byte {
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := c.KV.Range(t.Context(), catalog.RangeRequest{Limit: 1000})
+	rows, err := c.KV.Range(t.Context(), kvstore.RangeRequest{Limit: 1000})
 	if err != nil || rows.More {
 		t.Fatal(rows.More, err)
 	}
@@ -148,7 +148,7 @@ func world(t *testing.T, root string) nodetest.Options {
 			return err
 		}
 		key, _ := filepath.Rel(at, path)
-		_, err = kv.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: filepath.ToSlash(key[:len(key)-len(".row")]), Value: row}}})
+		_, err = kv.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: filepath.ToSlash(key[:len(key)-len(".row")]), Value: row}}})
 		return err
 	})
 	if err != nil && !os.IsNotExist(err) {

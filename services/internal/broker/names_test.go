@@ -14,6 +14,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -144,15 +146,15 @@ func TestN4_WhatTheCatalogOmitsStaysAndIsReported(t *testing.T) {
 	n.Create("logs/other")
 	id := n.Create("logs/app")
 	n.Append(id, "kept")
-	all, err := kv.Range(c.Context(), catalog.RangeRequest{})
+	all, err := kv.Range(c.Context(), kvstore.RangeRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var omit, putBack catalog.Transaction
+	var omit, putBack kvstore.Transaction
 	for _, row := range all.Items {
 		if strings.Contains(row.Key, "logs/app") && !strings.HasPrefix(row.Key, "journal/") {
-			omit.Then = append(omit.Then, catalog.Op{Key: row.Key, Delete: true})
-			putBack.Then = append(putBack.Then, catalog.Op{Key: row.Key, Value: row.Value})
+			omit.Then = append(omit.Then, kvstore.Op{Key: row.Key, Delete: true})
+			putBack.Then = append(putBack.Then, kvstore.Op{Key: row.Key, Value: row.Value})
 		}
 	}
 
@@ -192,7 +194,7 @@ func TestN4_NamesInsideEachOther(t *testing.T) {
 	}
 	n.Delete(a)
 	c.Eventually("the purge", func() bool {
-		left, err := n.Catalog.Purges(c.Context(), catalog.Purge{}, 10)
+		left, err := catalogtest.OpenPurges(c.Context(), n.Catalog)
 		return err == nil && len(left) == 0
 	})
 	stops["killed"](n)
@@ -221,7 +223,7 @@ func TestN5_DeleteInterruptedAnywhereIsFinished(t *testing.T) {
 		r.record(true)
 		n.Delete(old)
 		n.Cluster().Eventually("the purge", func() bool {
-			left, err := n.Catalog.Purges(n.Cluster().Context(), catalog.Purge{}, 10)
+			left, err := catalogtest.OpenPurges(n.Cluster().Context(), n.Catalog)
 			return err == nil && len(left) == 0
 		})
 		pictures := r.pictures()
@@ -239,7 +241,7 @@ func TestN5_DeleteInterruptedAnywhereIsFinished(t *testing.T) {
 			n.Archive(id, "new 0")
 			n.Append(id, "new 1")
 			n.Cluster().Eventually("the purge after a crash before "+p.before, func() bool {
-				left, err := n.Catalog.Purges(n.Cluster().Context(), catalog.Purge{}, 10)
+				left, err := catalogtest.OpenPurges(n.Cluster().Context(), n.Catalog)
 				return err == nil && len(left) == 0
 			})
 			for _, key := range append(n.Cluster().Keys("streams/"), n.Cluster().Keys("manifests/")...) {
@@ -265,9 +267,9 @@ func TestN7_FiveDeletesSleptThrough(t *testing.T) {
 	n.Kill()
 	cat, name := openCatalog(c), meta.StreamName{Namespace: "logs", Name: "app"}
 	for range 5 {
-		_, err := cat.Delete(c.Context(), name, 0)
+		_, err := cat.Streams().Delete(c.Context(), name, 0)
 		c.Must(err)
-		_, _, err = cat.Create(c.Context(), catalog.CreateStream{Name: name, Shards: 1})
+		_, _, err = cat.Streams().Create(c.Context(), catalog.CreateStream{Name: name, Shards: 1})
 		c.Must(err)
 	}
 	n.Start()
@@ -282,7 +284,7 @@ func TestN7_FiveDeletesSleptThrough(t *testing.T) {
 	if held := n.Broker.Held(row.Name); len(held) != 1 {
 		t.Fatalf("holds %v", held)
 	}
-	stones, _, err := n.Catalog.Tombstones(c.Context(), "logs", "", 10)
+	stones, _, err := n.Catalog.Tombstones().List(c.Context(), "logs", "", "", 10)
 	if err != nil || len(stones) != 1 {
 		t.Fatalf("tombstones %v, %v: want one row for the name", stones, err)
 	}
@@ -302,7 +304,7 @@ func TestN8_HolderSeesADeleteItWasNotAskedFor(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- r.Wait(context.Background(), 1) }()
 	// Somebody else deletes it and creates it again: only the watch can tell.
-	if _, err := n.Catalog.Delete(c.Context(), id.Stream, 0); err != nil {
+	if _, err := n.Catalog.Streams().Delete(c.Context(), id.Stream, 0); err != nil {
 		t.Fatal(err)
 	}
 	again := n.Create("logs/app")
@@ -345,7 +347,7 @@ func TestN13_DeleteWhileAnUploadIsBetweenItsParts(t *testing.T) {
 			hold.Release()
 			n.Archive(id, "new too")
 			c.Eventually("the purge", func() bool {
-				left, err := n.Catalog.Purges(c.Context(), catalog.Purge{}, 10)
+				left, err := catalogtest.OpenPurges(c.Context(), n.Catalog)
 				return err == nil && len(left) == 0
 			})
 			for _, key := range append(c.Keys("streams/"), c.Keys("manifests/")...) {
@@ -438,7 +440,7 @@ func TestB45_ManyStreamsLeaveOnlyTombstones(t *testing.T) {
 			n.Delete(id)
 		}
 		c.Eventually("all purges", func() bool {
-			left, err := n.Catalog.Purges(c.Context(), catalog.Purge{}, 100)
+			left, err := catalogtest.OpenPurges(c.Context(), n.Catalog)
 			return err == nil && len(left) == 0
 		})
 		brokertest.Await(t, 6*time.Hour, "the packs to be deleted", func() bool {

@@ -68,7 +68,7 @@ func TestC9_ProducersMaxRefusesNewOnesAndEvictsNobody(t *testing.T) {
 	for _, p := range all {
 		mustSend(t, n, id, p.next("x"))
 	}
-	if _, err := n.Catalog.UpdateStream(c.Context(), id.Stream, catalog.StreamConfig{ProducersMax: 4}, 0); err != nil {
+	if _, err := n.Catalog.Streams().Update(c.Context(), id.Stream, catalog.StreamConfig{ProducersMax: 4}, 0); err != nil {
 		t.Fatal(err)
 	}
 	n.Broker.Streams().Forget(id.Stream)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -23,7 +23,7 @@ func TestN5_APurgeThatFailsHoldsNoOtherUp(t *testing.T) {
 	n.Archive(id, "a")
 	n.Delete(id)
 	c.Eventually("the good one is purged", func() bool {
-		left, err := n.Catalog.Purges(c.Context(), catalog.Purge{}, 1000)
+		left, err := catalogtest.OpenPurges(c.Context(), n.Catalog)
 		for _, p := range left {
 			if p.Stream.Name == "good" {
 				return false

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
@@ -17,13 +18,13 @@ import (
 )
 
 // deafKV tells nobody of changes: whoever watches it hears of them as late as can be.
-type deafKV struct{ catalog.KV }
+type deafKV struct{ kvstore.KV }
 
-func (deafKV) Watch(context.Context, string, catalog.Revision) catalog.Watch { return silence{} }
+func (deafKV) Watch(context.Context, string, meta.Revision) kvstore.Watch { return silence{} }
 
 type silence struct{}
 
-func (silence) C() <-chan catalog.Changes { return nil }
+func (silence) C() <-chan kvstore.Changes { return nil }
 func (silence) Err() error                { return nil }
 func (silence) Close()                    {}
 
@@ -50,7 +51,7 @@ func TestN1_TwinStateByName(t *testing.T) {
 		old, p := n.Create("logs/app"), producer(5)
 		first := p.next("old")
 		mustSend(t, n, old, slices.Clone(first))
-		if _, err := n.Catalog.Delete(c.Context(), old.Stream, 0); err != nil {
+		if _, err := n.Catalog.Streams().Delete(c.Context(), old.Stream, 0); err != nil {
 			t.Fatal(err)
 		}
 		return begins(n, n.Create("logs/app"), first)
@@ -129,10 +130,10 @@ func sleeper(t *testing.T, twins broker.Twins) error {
 	n.Start() // the entries are replayed
 	cat := openCatalog(n.Cluster())
 	n.Kill()
-	if _, err := cat.Delete(context.Background(), old.Stream, 0); err != nil {
+	if _, err := cat.Streams().Delete(context.Background(), old.Stream, 0); err != nil {
 		t.Fatal(err)
 	}
-	row, _, err := cat.Create(t.Context(), catalog.CreateStream{Name: old.Stream, Shards: 1})
+	row, _, err := cat.Streams().Create(t.Context(), catalog.CreateStream{Name: old.Stream, Shards: 1})
 	n.Cluster().Must(err)
 	id := row.Shard(0)
 	mutations = twins

@@ -149,7 +149,7 @@ func TestT10_InheritedObjects(t *testing.T) {
 		if left := trim(1, "c"); left != 3 {
 			t.Errorf("%d objects before an operator said anything", left)
 		}
-		if err := n.Catalog.Inherit(t.Context()); err != nil {
+		if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if left := trim(2, "d"); left != 2 {

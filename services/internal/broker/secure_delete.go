@@ -8,7 +8,7 @@ import (
 
 // SecureDeleted returns nil once the bucket has the tombstone of a name, or if the name has none.
 func (b *Broker) SecureDeleted(ctx context.Context, n meta.StreamName) error {
-	t, err := b.opts.Catalog.TombstonesHandle().Get(ctx, n)
+	t, err := b.opts.Catalog.Tombstones().Get(ctx, n)
 	if err != nil {
 		return err
 	}

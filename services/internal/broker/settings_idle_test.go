@@ -8,17 +8,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // streamReads counts the reads of single streams.
 type streamReads struct {
-	catalog.KV
+	kvstore.KV
 	count atomic.Int64
 }
 
-func (s *streamReads) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (s *streamReads) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if strings.HasPrefix(key, "streams/idle/") {
 		s.count.Add(1)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
@@ -91,7 +92,7 @@ func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 				t.Errorf("left: %q", left)
 			}
 		}
-		if rows, err := n.Catalog.Snapshots(t.Context()); err != nil || len(rows) != 0 || len(c.Keys("snapshots/")) != 0 {
+		if rows, err := n.Catalog.Snapshots().List(t.Context()); err != nil || len(rows) != 0 || len(c.Keys("snapshots/")) != 0 {
 			t.Errorf("%+v, %v", rows, err)
 		}
 		if got := n.Read(again, 0); !slices.Equal(got, []string{"a", "b", "C"}) {
@@ -171,7 +172,7 @@ func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 				}
 			}
 			time.Sleep(5 * time.Minute)
-			rows, err := up[0].Catalog.Snapshots(t.Context())
+			rows, err := up[0].Catalog.Snapshots().List(t.Context())
 			if err != nil || len(rows) > 1 || len(rows) == 0 && seed%4 != 1 {
 				t.Fatalf("seed %d: %+v, %v", seed, rows, err)
 			}
@@ -245,19 +246,19 @@ func TestT4_NothingGoesWhileASnapshotIsTaken(t *testing.T) {
 
 // awayKV is a catalog that is away for whoever changes a snapshot's row.
 type awayKV struct {
-	catalog.KV
+	kvstore.KV
 	away, lose atomic.Bool // lose: first one change lands, and its answer is lost
 }
 
-func (k *awayKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (k *awayKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if !k.away.Load() || !strings.HasPrefix(t.Then[0].Key, "snapshots/") {
 		return k.KV.Commit(ctx, t)
 	}
 	if k.lose.Swap(false) {
 		_, _ = k.KV.Commit(ctx, t)
-		return catalog.Result{}, meta.Errorf(meta.ErrUnknown, "no answer")
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnknown, "no answer")
 	}
-	return catalog.Result{}, meta.Errorf(meta.ErrUnavailable, "no quorum")
+	return kvstore.Result{}, meta.Errorf(meta.ErrUnavailable, "no quorum")
 }
 
 // Rows: T4, B179. The catalog is away as a snapshot ends. Whether that is kept or not, its row
@@ -284,7 +285,7 @@ func TestT4_TheCatalogIsAwayAtASnapshotsEnd(t *testing.T) {
 			time.Sleep(time.Minute)
 			kv.away.Store(false)
 			time.Sleep(5 * time.Minute)
-			rows, err := n.Catalog.Snapshots(t.Context())
+			rows, err := n.Catalog.Snapshots().List(t.Context())
 			if err != nil || len(rows) > 0 != lands {
 				t.Fatalf("%+v, %v", rows, err)
 			}
@@ -380,7 +381,7 @@ func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 			}
 		}
 		time.Sleep(10 * time.Minute)
-		if rows, err := n.Catalog.Snapshots(t.Context()); err != nil || len(rows) > 0 {
+		if rows, err := n.Catalog.Snapshots().List(t.Context()); err != nil || len(rows) > 0 {
 			t.Errorf("%+v, %v", rows, err)
 		}
 		for _, id := range ids[1:] {
@@ -397,7 +398,7 @@ func TestSnapshotOfManyNamespaces(t *testing.T) {
 		n := nodetest.StartNode(t, nodetest.Options{})
 		const many = 300
 		for i := range many {
-			if _, err := n.Catalog.CreateNamespace(t.Context(), fmt.Sprint("tenant-", i), catalog.NamespaceConfig{}, strings.Repeat("x", 30_000)); err != nil {
+			if _, err := n.Catalog.Namespaces().Create(t.Context(), fmt.Sprint("tenant-", i), catalog.NamespaceConfig{}, strings.Repeat("x", 30_000)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -132,7 +132,7 @@ func TestB115_DeleteMakesRoomWithoutTheBucket(t *testing.T) {
 		n.Append(quiet, "quiet")
 		n.Faults.Outage(bucket.ErrUnavailable)
 		fill(n, hot)
-		if _, err := n.Catalog.Delete(c.Context(), hot.Stream, 0); err != nil {
+		if _, err := n.Catalog.Streams().Delete(c.Context(), hot.Stream, 0); err != nil {
 			t.Fatal(err)
 		}
 		eventuallyAppends(n, quiet, "after")

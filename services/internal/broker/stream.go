@@ -26,7 +26,7 @@ func (b *Broker) applySettings(st *Stream) {
 // could not be written to the bucket in time: the stream is deleted, but not yet
 // safe against a restore; the broker goes on trying.
 func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (gone catalog.Deleted, safe bool, err error) {
-	gone, err = b.opts.Catalog.StreamsHandle().Delete(ctx, n, incarnation)
+	gone, err = b.opts.Catalog.Streams().Delete(ctx, n, incarnation)
 	if err != nil {
 		return gone, false, err
 	}
@@ -36,7 +36,7 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 // Purge is [Broker.Delete] and [Broker.PurgeWhole]. A deleted stream looks erased, so the purge is recorded before the
 // wait for the bucket, and also if the caller has given up.
 func (b *Broker) Purge(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (gone catalog.Deleted, safe bool, err error) {
-	gone, err = b.opts.Catalog.StreamsHandle().Delete(ctx, n, incarnation)
+	gone, err = b.opts.Catalog.Streams().Delete(ctx, n, incarnation)
 	if err != nil {
 		return gone, false, err
 	}

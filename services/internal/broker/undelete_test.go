@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -32,7 +33,7 @@ func TestT4_ACopyThatCantBeMade(t *testing.T) {
 		if again, err := undelete(t, n, first, "logs/app", "logs/again", false); err != nil || !slices.Equal(n.Read(again, 0), []string{"old"}) {
 			t.Fatal(err)
 		}
-		rows, err := n.Catalog.Snapshots(t.Context())
+		rows, err := n.Catalog.Snapshots().List(t.Context())
 		if err != nil || len(rows) != 1 || rows[0].Scheduled {
 			t.Fatalf("the schedule may delete what is copied: %+v, %v", rows, err)
 		}
@@ -84,7 +85,7 @@ func TestT4_ACopyIsWholeOrNotThere(t *testing.T) {
 		n := c.Nodes[0]
 		n.Create("logs/other")
 		name := meta.StreamName{Namespace: "logs", Name: "app"}
-		row, _, err := n.Catalog.Create(t.Context(), catalog.CreateStream{Name: name, Shards: 2})
+		row, _, err := n.Catalog.Streams().Create(t.Context(), catalog.CreateStream{Name: name, Shards: 2})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,7 +125,7 @@ func TestT4_ACopyIsDeletedUnderWay(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Eventually("the purge", func() bool {
-			left, err := a.Catalog.Purges(t.Context(), catalog.Purge{}, 0)
+			left, err := catalogtest.OpenPurges(t.Context(), a.Catalog)
 			return err == nil && len(left) == 0
 		})
 		hold.Release()

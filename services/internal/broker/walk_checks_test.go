@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -185,7 +185,7 @@ func (w *walk) purged() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	for {
-		list, err := w.n.Catalog.Purges(ctx, catalog.Purge{}, 0)
+		list, err := catalogtest.OpenPurges(ctx, w.n.Catalog)
 		if err == nil && len(list) == 0 {
 			break
 		}

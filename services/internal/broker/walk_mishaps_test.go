@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -185,11 +186,11 @@ func (w *walk) whileDown() {
 	}
 	ctx := context.Background()
 	k.life = maybe
-	if _, err := w.catalog.Delete(ctx, k.id.Stream, k.id.Incarnation); err != nil {
+	if _, err := w.catalog.Streams().Delete(ctx, k.id.Stream, k.id.Incarnation); err != nil {
 		return
 	}
 	k.life = deleted
-	if row, _, err := w.catalog.Create(ctx, catalog.CreateStream{Name: k.id.Stream}); err == nil {
+	if row, _, err := w.catalog.Streams().Create(ctx, catalog.CreateStream{Name: k.id.Stream}); err == nil {
 		w.shards[row.Shard(0)] = newKnown(row.Shard(0))
 	}
 }
@@ -247,7 +248,7 @@ func (w *walk) drain() {
 	w.kv.Land()
 	for range 200 {
 		_, _, _, _ = w.kv.Get(context.Background(), "any")
-		_, _ = w.kv.Commit(context.Background(), catalog.Transaction{})
+		_, _ = w.kv.Commit(context.Background(), kvstore.Transaction{})
 	}
 	w.kv.Land()
 }

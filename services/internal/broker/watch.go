@@ -252,7 +252,7 @@ func (w *catalogWatch) buryIfDeleted(ctx context.Context, s *shard) {
 
 // endDeleted ends a replica that the catalog calls deleted. Only a tombstone drops its data.
 func (w *catalogWatch) endDeleted(ctx context.Context, s *shard, why error) {
-	if t, err := w.b.opts.Catalog.TombstonesHandle().Get(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
+	if t, err := w.b.opts.Catalog.Tombstones().Get(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
 		w.bury(t)
 	} else if err == nil {
 		w.folded.add(s, why)

@@ -7,7 +7,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -61,7 +62,7 @@ func (r *recorder) start(o nodetest.Options) *nodetest.Node {
 	r.t.Helper()
 	o.KV = r.kv
 	o.Bucket = gatedBucket{r.store, r}
-	gated := nodetest.WrapCatalog(func(_ *nodetest.Node, kv catalog.KV) catalog.KV { return gatedKV{kv, r} })
+	gated := nodetest.WrapCatalog(func(_ *nodetest.Node, kv kvstore.KV) kvstore.KV { return gatedKV{kv, r} })
 	return nodetest.StartNode(r.t, o.With(nodetest.OnDisk(r.fs), gated))
 }
 
@@ -137,11 +138,11 @@ func (p picture) withoutDisk(t *testing.T) picture {
 }
 
 type gatedKV struct {
-	catalog.KV
+	kvstore.KV
 	r *recorder
 }
 
-func (g gatedKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (g gatedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	g.r.change("catalog")
 	defer g.r.gate.RUnlock()
 	return g.KV.Commit(ctx, t)
@@ -170,11 +171,11 @@ func (g gatedBucket) Delete(ctx context.Context, keys []string) error {
 
 // hookedKV calls a function after each read of a key, before its answer is given.
 type hookedKV struct {
-	catalog.KV
+	kvstore.KV
 	after func(key string)
 }
 
-func (h *hookedKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (h *hookedKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	kv, found, at, err := h.KV.Get(ctx, key)
 	h.after(key)
 	return kv, found, at, err
@@ -183,14 +184,14 @@ func (h *hookedKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool,
 // expireLeases removes the registration and the other leased rows of the process that has crashed.
 func expireLeases(t *testing.T, kv *memkv.Store) {
 	t.Helper()
-	rows, err := kv.Range(t.Context(), catalog.RangeRequest{})
+	rows, err := kv.Range(t.Context(), kvstore.RangeRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var expiry catalog.Transaction
+	var expiry kvstore.Transaction
 	for _, row := range rows.Items {
 		if row.Lease != 0 {
-			expiry.Then = append(expiry.Then, catalog.Op{Key: row.Key, Delete: true})
+			expiry.Then = append(expiry.Then, kvstore.Op{Key: row.Key, Delete: true})
 		}
 	}
 	if _, err := kv.Commit(t.Context(), expiry); err != nil {

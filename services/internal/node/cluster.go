@@ -65,7 +65,7 @@ func (n *Node) isSnapshotDueByRunningTime(ctx context.Context) bool {
 	if doubt != nil {
 		return false
 	}
-	rows, err := n.Backend.Catalog.SnapshotsHandle().List(ctx)
+	rows, err := n.Backend.Catalog.Snapshots().List(ctx)
 	if err != nil {
 		return false
 	}

@@ -33,7 +33,7 @@ func TakeSnapshot(t *testing.T, b *broker.Broker, cat *catalog.Catalog) catalog.
 		t.Fatal(err)
 	}
 	Await(t, time.Hour, "the snapshot to be kept", func() bool {
-		rows, err := cat.SnapshotsHandle().List(t.Context())
+		rows, err := cat.Snapshots().List(t.Context())
 		i := slices.IndexFunc(rows, func(r catalog.SnapshotRow) bool { return r.ID == row.ID })
 		if i < 0 || rows[i].State == catalog.SnapshotLeaving {
 			t.Fatalf("snapshots = %+v, %v; want %v to be kept", rows, err, row.ID)

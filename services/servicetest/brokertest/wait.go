@@ -119,7 +119,7 @@ func AwaitPurges(n *servicetest.Node, limit time.Duration) {
 func AwaitSnapshots(n *servicetest.Node, limit time.Duration, count int) {
 	n.T.Helper()
 	Await(n.T, limit, fmt.Sprint(count, " kept snapshots and no other"), func() bool {
-		rows, err := n.Catalog.SnapshotsHandle().List(n.T.Context())
+		rows, err := n.Catalog.Snapshots().List(n.T.Context())
 		unfinished := func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept }
 		return err == nil && len(rows) == count && !slices.ContainsFunc(rows, unfinished)
 	})

@@ -71,7 +71,7 @@ func (s Cluster) Status(ctx context.Context, by api.Caller) (ClusterStatus, erro
 			out.Draining = append(out.Draining, b.ID)
 		}
 	}
-	out.Features, err = s.catalog.Features(ctx)
+	out.Features, err = s.catalog.Features().List(ctx)
 	return out, err
 }
 
@@ -206,7 +206,7 @@ func (s Cluster) ListFeatures(ctx context.Context, by api.Caller) ([]Feature, er
 	if err := s.core.AuthorizeMonitor(ctx, by); err != nil {
 		return nil, err
 	}
-	finalized, err := s.catalog.Features(ctx)
+	finalized, err := s.catalog.Features().List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +214,7 @@ func (s Cluster) ListFeatures(ctx context.Context, by api.Caller) ([]Feature, er
 	if err != nil {
 		return nil, err
 	}
-	absent, err := s.catalog.AbsentBrokers(ctx)
+	absent, err := s.catalog.Features().AbsentBrokers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -258,11 +258,11 @@ func (s Cluster) FinalizeFeature(ctx context.Context, by api.Caller, r FinalizeR
 	if _, known := catalog.KnownFeatures()[r.Feature]; known {
 		access.Changes(ctx, r.Feature)
 	}
-	before, err := s.catalog.Features(ctx)
+	before, err := s.catalog.Features().List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.catalog.FinalizeFeature(ctx, r.Feature); err != nil || r.SkipSnapshot {
+	if err := s.catalog.Features().Finalize(ctx, r.Feature); err != nil || r.SkipSnapshot {
 		return nil, err
 	}
 	s.broker.Journal().Save(ctx)

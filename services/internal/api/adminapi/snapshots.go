@@ -57,14 +57,14 @@ func (s Snapshots) List(ctx context.Context, by api.Caller) ([]Snapshot, error) 
 }
 
 func (s Snapshots) list(ctx context.Context) (out []Snapshot, _ error) {
-	rows, _, err := s.catalog.SnapshotsHandle().Checked(ctx)
+	rows, _, err := s.catalog.Snapshots().Checked(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, row := range rows {
 		out = append(out, Snapshot{SnapshotRow: row.SnapshotRow, Failure: row.Loss})
 	}
-	failed, err := s.catalog.SnapshotsHandle().Failed(ctx)
+	failed, err := s.catalog.Snapshots().Failed(ctx)
 	for _, f := range failed {
 		i, found := slices.BinarySearchFunc(out, f.ID, func(s Snapshot, id meta.SnapshotID) int { return s.ID.Compare(id) })
 		if !found {

@@ -81,7 +81,7 @@ func (w RemainingWork) belongsTo(revoked access.Revocation) bool {
 
 func (s Tokens) namespaceNames(ctx context.Context) (names []string, _ error) {
 	for after := ""; ; {
-		rows, next, err := s.catalog.NamespacesHandle().List(ctx, "", after, 0)
+		rows, next, err := s.catalog.Namespaces().List(ctx, "", after, 0)
 		if err != nil {
 			return names, err
 		}

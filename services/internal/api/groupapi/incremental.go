@@ -135,7 +135,7 @@ func (s Classic) listFlatNames(ctx context.Context, namespace string, fresh bool
 	if cached, ok := s.flatNames.Get(namespace); ok && !fresh {
 		return cached, nil
 	}
-	for row, err := range s.catalog.StreamsHandle().Flat(ctx, namespace) {
+	for row, err := range s.catalog.Streams().Flat(ctx, namespace) {
 		if err != nil {
 			return nil, err
 		}

@@ -35,7 +35,7 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 			c.Problems = append(c.Problems, problem.New(problem.ObjectDamaged, "%s; put the object back, or give it up with `varve cluster repair`", d.Why))
 		}
 	}
-	failed, err := cat.SnapshotsHandle().Failed(ctx)
+	failed, err := cat.Snapshots().Failed(ctx)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 				"scheduled snapshot %s failed: %s; remove the cause, and run `varve snapshot create`", f.ID, f.Why))
 		}
 	}
-	if _, c.Verified, err = cat.SnapshotsHandle().Checked(ctx); c.Verified.Failure != "" {
+	if _, c.Verified, err = cat.Snapshots().Checked(ctx); c.Verified.Failure != "" {
 		c.Problems = append(c.Problems, problem.New(problem.SnapshotDamaged,
 			"a restore of snapshot %s would lose data: %s; run `varve cluster repair`, or `varve snapshot create` if that is done",
 			c.Verified.Checked, c.Verified.Failure))

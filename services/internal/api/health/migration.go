@@ -21,7 +21,7 @@ const (
 func (m *Monitor) surveyCopies(ctx context.Context, c *Cluster) error {
 	copying, named := 0, 0
 	for after := ""; ; {
-		rows, next, err := catalog.MigrationsOf(m.opts.Catalog).Unfinished(ctx, "", after, 0)
+		rows, next, err := m.opts.Catalog.Migrations().Unfinished(ctx, "", after, 0)
 		if err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ type Options struct {
 
 // New returns the operations. It starts no goroutine.
 func New(core *api.Core, o Options) Copies {
-	return Copies{core: core, migrations: catalog.MigrationsOf(core.Catalog), ingest: ingest.New(ingest.Options{
+	return Copies{core: core, migrations: core.Catalog.Migrations(), ingest: ingest.New(ingest.Options{
 		Catalog: core.Catalog, Store: o.Store, Now: core.Now,
 		SaveJournal: func(ctx context.Context) bool { return core.Broker.Journal().Save(ctx) },
 	})}

@@ -140,7 +140,7 @@ func (x *backlogIndex) searchNames(ctx context.Context) error {
 		return nil
 	}
 	for after := ""; ; {
-		rows, next, err := x.catalog.NamespacesHandle().List(ctx, "", after, 0)
+		rows, next, err := x.catalog.Namespaces().List(ctx, "", after, 0)
 		for i := 0; i < len(rows) && err == nil; i++ {
 			if namespaces[meta.InternalPrefixOf(meta.StreamName{Namespace: rows[i].Name})] {
 				err = x.searchNamespace(ctx, rows[i].Name)

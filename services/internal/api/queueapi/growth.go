@@ -84,7 +84,7 @@ func (c Service) RefuseOrderedQueues(ctx context.Context, name meta.StreamName, 
 		return nil
 	}
 	// Only a stream with queues depends on its first shard.
-	letters, _, err := c.catalog.StreamsHandle().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(name, row.Incarnation), "", 1)
+	letters, _, err := c.catalog.Streams().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(name, row.Incarnation), "", 1)
 	if err != nil || len(letters) == 0 {
 		return err
 	}

@@ -102,7 +102,7 @@ func (s Queues) findSource(ctx context.Context, row *catalog.StreamRow, incarnat
 	for _, pattern := range row.Config.Feed.Patterns {
 		prefix, _, _ := strings.Cut(pattern, "*")
 		for after, more := "", true; more; more = after != "" {
-			streams, next, err := s.catalog.StreamsHandle().List(ctx, row.Name.Namespace, prefix, after, 0)
+			streams, next, err := s.catalog.Streams().List(ctx, row.Name.Namespace, prefix, after, 0)
 			if err != nil {
 				return source, err
 			}
@@ -124,7 +124,7 @@ func (s Queues) findSource(ctx context.Context, row *catalog.StreamRow, incarnat
 	if source.Name != "" {
 		return source, nil
 	}
-	if deleted, err := s.catalog.TombstonesHandle().Get(ctx, row.Name); err == nil && deleted.Through == incarnation {
+	if deleted, err := s.catalog.Tombstones().Get(ctx, row.Name); err == nil && deleted.Through == incarnation {
 		return source, &api.StreamDeleted{Stream: row.Name, Asked: incarnation, Current: row.Incarnation}
 	}
 	return source, unclear
@@ -174,7 +174,7 @@ func (o *original) checkRemoved(ctx context.Context) error {
 		}
 		return nil
 	}
-	deleted, err := o.catalog.TombstonesHandle().Get(ctx, source)
+	deleted, err := o.catalog.Tombstones().Get(ctx, source)
 	if err == nil && !deleted.Covers(o.id.Incarnation) {
 		return meta.Errorf(meta.ErrNotFound, "the position is not in stream %s, unless that was deleted long ago: name the stream of the append as the source", source)
 	}

@@ -24,7 +24,7 @@ type Listing struct {
 }
 
 func newListing(core *api.Core) Listing {
-	return Listing{core: core, index: catalog.QueueIndex{Catalog: core.Catalog}, build: make(chan struct{}, 1)}
+	return Listing{core: core, index: core.Catalog.QueueIndex(), build: make(chan struct{}, 1)}
 }
 
 // ListStreamsRequest selects one page of the streams of a namespace that have a queue.

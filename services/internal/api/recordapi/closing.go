@@ -41,7 +41,7 @@ func (s Records) CloseStream(ctx context.Context, by api.Caller, r CloseStreamRe
 				return api.Stream{}, err
 			}
 		}
-		if row, err = s.catalog.StreamsHandle().NoteClosed(ctx, row); err != nil {
+		if row, err = s.catalog.Streams().NoteClosed(ctx, row); err != nil {
 			return api.Stream{}, api.OutcomeUnknown(t.Explain(err))
 		}
 		if row.Config.Closed { // Otherwise the stream has gained shards meanwhile.
@@ -70,7 +70,7 @@ func (s Records) noteClosed(ctx context.Context, t *api.Target) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), api.CompleteTimeout)
 	defer cancel()
-	_, err := s.catalog.StreamsHandle().NoteClosed(ctx, t.StreamRow)
+	_, err := s.catalog.Streams().NoteClosed(ctx, t.StreamRow)
 	if err == nil {
 		_, err = s.broker.Streams().Load(ctx, t.Name) // The shard's next manifest gets the new row.
 	}

@@ -20,7 +20,7 @@ func (s Service) InheritFence(ctx context.Context, row catalog.StreamRow) (catal
 		if err := Records(s).copyFence(ctx, row); err != nil {
 			return row, err
 		}
-		noted, err := s.catalog.StreamsHandle().NoteFenceInherited(ctx, row)
+		noted, err := s.catalog.Streams().NoteFenceInherited(ctx, row)
 		if err != nil {
 			return row, err
 		}

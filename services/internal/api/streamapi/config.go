@@ -37,7 +37,7 @@ func (s Streams) CreateConfigured(ctx context.Context, by api.Caller, r CreateCo
 	row, err := s.core.CreateStream(ctx, want, false)
 	if errors.Is(err, meta.ErrNotFound) && s.mayManage(ctx, by, n.Namespace) {
 		access.Note(ctx, "created_namespace", n.Namespace)
-		_, err = s.catalog.NamespacesHandle().Create(ctx, n.Namespace, catalog.NamespaceConfig{}, "")
+		_, err = s.catalog.Namespaces().Create(ctx, n.Namespace, catalog.NamespaceConfig{}, "")
 		if err == nil || errors.Is(err, meta.ErrExists) {
 			row, err = s.core.CreateStream(ctx, want, false)
 		}

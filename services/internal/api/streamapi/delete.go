@@ -130,14 +130,14 @@ func (s Streams) purgeDeleted(ctx context.Context, n meta.StreamName, want meta.
 
 // unfold returns the tombstone of a name. It puts a folded one back into the catalog, because a purge records it from there.
 func (s Streams) unfold(ctx context.Context, n meta.StreamName, folded func() (meta.Incarnation, error)) (meta.Tombstone, error) {
-	t, err := s.catalog.TombstonesHandle().Get(ctx, n)
+	t, err := s.catalog.Tombstones().Get(ctx, n)
 	if err != nil || t.Through != 0 {
 		return t, err
 	}
 	if t.Through, err = folded(); err != nil || t.Through == 0 {
 		return t, err
 	}
-	return t, s.catalog.TombstonesHandle().Raise(ctx, t)
+	return t, s.catalog.Tombstones().Raise(ctx, t)
 }
 
 // foldedTombstone returns the tombstone of a name in the bucket, or 0. A feed or its snapshot may still have copies.

@@ -171,7 +171,7 @@ func (s Streams) listForDelete(ctx context.Context, prefix meta.StreamName, r De
 	if r.DryRun {
 		size = dryRunPage
 	}
-	rows, moreStreams, err := s.catalog.StreamsHandle().List(ctx, prefix.Namespace, prefix.Name, r.PageToken, size)
+	rows, moreStreams, err := s.catalog.Streams().List(ctx, prefix.Namespace, prefix.Name, r.PageToken, size)
 	if err != nil {
 		return nil, "", err
 	}
@@ -207,11 +207,11 @@ func (s Streams) listForDelete(ctx context.Context, prefix meta.StreamName, r De
 
 // deletedNames returns a page of the catalog's tombstones with its cursor, and all folded ones after the same name.
 func (s Streams) deletedNames(ctx context.Context, prefix meta.StreamName, after string, size int) (deleted []meta.Tombstone, next string, _ error) {
-	deleted, next, err := s.catalog.TombstonesHandle().List(ctx, prefix.Namespace, prefix.Name, after, size)
+	deleted, next, err := s.catalog.Tombstones().List(ctx, prefix.Namespace, prefix.Name, after, size)
 	if err != nil {
 		return nil, "", err
 	}
-	files, err := s.catalog.TombstonesHandle().Folded(ctx)
+	files, err := s.catalog.Tombstones().Folded(ctx)
 	if err != nil {
 		return nil, "", err
 	}

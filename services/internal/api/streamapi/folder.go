@@ -51,7 +51,7 @@ func (f Folders) List(ctx context.Context, by api.Caller, r api.ListRequest) ([]
 		return nil, "", err
 	}
 	var entries []FolderEntry
-	folder := catalog.Folder{Catalog: f.core.Catalog, Namespace: namespace, Prefix: prefix}
+	folder := f.core.Catalog.Streams().Folder(namespace, prefix)
 	for found, err := range folder.Entries(ctx, ranges, r.PageToken) {
 		if err != nil {
 			return nil, "", err

@@ -30,7 +30,7 @@ func (s Streams) Grow(ctx context.Context, by api.Caller, r GrowStreamRequest) (
 	if err := s.queues.RefuseOrderedQueues(ctx, n, r.Shards); err != nil {
 		return api.Stream{}, api.NameDeleted(n, want, err)
 	}
-	row, err := s.catalog.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: n, Incarnation: want, Shards: r.Shards, DryRun: r.DryRun, MoveKeys: r.MoveKeys})
+	row, err := s.catalog.Streams().Grow(ctx, catalog.GrowStream{Name: n, Incarnation: want, Shards: r.Shards, DryRun: r.DryRun, MoveKeys: r.MoveKeys})
 	if err != nil {
 		s.core.Quotas.Tenant(n.Namespace).Refused(err)
 		return api.Stream{}, api.NameDeleted(n, want, err)

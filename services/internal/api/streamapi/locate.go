@@ -88,7 +88,7 @@ func (s Streams) ListFlat(ctx context.Context, by api.Caller, namespace string, 
 		return nil, err
 	}
 	shards := 0
-	for row, err := range s.catalog.StreamsHandle().Flat(ctx, namespace) {
+	for row, err := range s.catalog.Streams().Flat(ctx, namespace) {
 		if err != nil {
 			return nil, err
 		}

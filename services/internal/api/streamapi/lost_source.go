@@ -26,7 +26,7 @@ func (s Streams) coverLostSource(ctx context.Context, n meta.StreamName, want me
 	if err != nil {
 		return false, err
 	}
-	err = s.catalog.TombstonesHandle().Raise(ctx, meta.Tombstone{Stream: n, Through: meta.Incarnation(s.broker.Clock().LikelyTime())})
+	err = s.catalog.Tombstones().Raise(ctx, meta.Tombstone{Stream: n, Through: meta.Incarnation(s.broker.Clock().LikelyTime())})
 	if errors.Is(err, meta.ErrExists) { // The purge of the new stream covers the earlier ones.
 		return false, nil
 	}

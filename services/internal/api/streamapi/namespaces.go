@@ -38,7 +38,7 @@ func (s Namespaces) Create(ctx context.Context, by api.Caller, r CreateNamespace
 	}
 	access.NoteSettings(ctx, catalog.NamespaceConfig{}, config)
 	defer s.broker.Streams().NamespaceChanged(r.Name)
-	return s.catalog.NamespacesHandle().Create(ctx, r.Name, config, r.RequestID)
+	return s.catalog.Namespaces().Create(ctx, r.Name, config, r.RequestID)
 }
 
 // Get returns a namespace.
@@ -102,7 +102,7 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 	}
 	access.NoteSettings(ctx, row.Config, config)
 	defer s.broker.Streams().NamespaceChanged(row.Name)
-	return s.catalog.NamespacesHandle().Update(ctx, row.Name, config, row.Revision)
+	return s.catalog.Namespaces().Update(ctx, row.Name, config, row.Revision)
 }
 
 // Delete deletes a namespace that has no streams. It and its repetitions fail until the bucket has recorded that.
@@ -111,7 +111,7 @@ func (s Namespaces) Delete(ctx context.Context, by api.Caller, name string) erro
 	if err := s.core.AuthorizeNamespace(ctx, by, access.Manage, name); err != nil {
 		return err
 	}
-	err := s.catalog.NamespacesHandle().Delete(ctx, name)
+	err := s.catalog.Namespaces().Delete(ctx, name)
 	if err != nil && !errors.Is(err, meta.ErrNotFound) {
 		return err
 	}

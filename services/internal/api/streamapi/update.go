@@ -51,7 +51,7 @@ func (s Streams) Reconfigure(ctx context.Context, by api.Caller, r ReconfigureRe
 	row, err := repeatOnConflict(r.Revision, func() (catalog.StreamRow, error) {
 		row, err := s.core.CurrentRow(ctx, n)
 		if err != nil {
-			return row, api.NameDeleted(n, want, s.catalog.StreamsHandle().ExplainAbsent(ctx, n, want, err))
+			return row, api.NameDeleted(n, want, s.catalog.Streams().ExplainAbsent(ctx, n, want, err))
 		}
 		want = cmp.Or(want, row.Incarnation) // A repetition must not change a new stream of the name.
 		if want != row.Incarnation {
@@ -102,7 +102,7 @@ func (s Streams) storeConfig(ctx context.Context, by api.Caller, row catalog.Str
 		return row, nil
 	}
 	access.NoteSettings(ctx, row.Config, config)
-	return s.catalog.StreamsHandle().Update(ctx, row.Name, config, row.Revision)
+	return s.catalog.Streams().Update(ctx, row.Name, config, row.Revision)
 }
 
 // effectiveOf returns the settings that would apply to a stream with another configuration of its own.

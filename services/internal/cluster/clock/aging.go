@@ -63,7 +63,7 @@ func (a *agingStream) check(ctx context.Context, now instant) {
 func (a *agingStream) find(ctx context.Context) (*meta.StreamName, error) {
 	seen := 0
 	for after := ""; ; {
-		namespaces, next, err := a.catalog.NamespacesHandle().List(ctx, "", after, 0)
+		namespaces, next, err := a.catalog.Namespaces().List(ctx, "", after, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -83,7 +83,7 @@ func (a *agingStream) findIn(ctx context.Context, ns catalog.NamespaceRow, seen 
 		if *seen >= searchAgingRows {
 			return nil, errManyStreams
 		}
-		rows, next, err := a.catalog.StreamsHandle().List(ctx, ns.Name, "", after, 0)
+		rows, next, err := a.catalog.Streams().List(ctx, ns.Name, "", after, 0)
 		*seen += len(rows)
 		if err != nil {
 			return nil, err

@@ -89,7 +89,7 @@ func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 	if err != nil {
 		return fmt.Errorf("reading the last verified time: %w", err)
 	}
-	used, err := cat.StreamsHandle().Any(ctx)
+	used, err := cat.Streams().Any(ctx)
 	if err != nil {
 		return fmt.Errorf("reading the last verified time: %w", err)
 	}

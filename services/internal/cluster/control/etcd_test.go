@@ -25,7 +25,7 @@ func TestOnEtcd(t *testing.T) {
 	}
 	w := &world{t: t}
 	w.cat = w.open(kv, catalog.Twins{})
-	if _, err := w.cat.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := w.cat.Namespaces().Create(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	var sessions []*catalog.Session

@@ -148,7 +148,7 @@ func TestN8_ADeletedShardIsNotGranted(t *testing.T) {
 		nodes := w.startAll(brokers("x", "y", "z"))
 		w.serve(10, 3)
 		meanwhile := sync.OnceFunc(func() {
-			if _, err := w.cat.StreamsHandle().Delete(t.Context(), meta.StreamName{Namespace: "logs", Name: "s0"}, 0); err != nil {
+			if _, err := w.cat.Streams().Delete(t.Context(), meta.StreamName{Namespace: "logs", Name: "s0"}, 0); err != nil {
 				t.Error(err)
 			}
 		})

@@ -40,9 +40,9 @@ func (t *term) schedule(ctx context.Context) error {
 // keepSchedule does what is due, and returns when to look again.
 func (t *term) keepSchedule(ctx context.Context) (time.Duration, error) {
 	s, now := t.Schedule, meta.MicrosOf(t.Now())
-	rows, _, rowsErr := t.cat.SnapshotsHandle().Checked(ctx)
+	rows, _, rowsErr := t.cat.Snapshots().Checked(ctx)
 	cluster, clusterErr := t.cat.Cluster(ctx)
-	start, startErr := t.cat.SnapshotsHandle().ScheduleStart(ctx, now)
+	start, startErr := t.cat.Snapshots().ScheduleStart(ctx, now)
 	err := errors.Join(rowsErr, clusterErr, startErr)
 	if final(err) {
 		return 0, job.End(err)

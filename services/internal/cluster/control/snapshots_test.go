@@ -24,20 +24,20 @@ func TestSnapshotsOnSchedule(t *testing.T) {
 			if fail.Add(-1) == 0 {
 				return meta.Errorf(meta.ErrUnavailable, "the bucket is away")
 			}
-			row, err := w.cat.SnapshotsHandle().Begin(ctx, "b1", 7, scheduled)
+			row, err := w.cat.Snapshots().Begin(ctx, "b1", 7, scheduled)
 			next := row
 			next.State = catalog.SnapshotKept
-			return errors.Join(err, w.cat.SnapshotsHandle().Write(ctx, row, &next))
+			return errors.Join(err, w.cat.Snapshots().Write(ctx, row, &next))
 		}
 		w.opt.Schedule = &control.Schedule{
 			Every: 20 * time.Minute, Keep: 2,
 			Take: func(ctx context.Context) error { return take(ctx, true) },
 			Drop: func(ctx context.Context, row catalog.SnapshotRow) error {
-				return w.cat.SnapshotsHandle().Write(ctx, row, nil)
+				return w.cat.Snapshots().Write(ctx, row, nil)
 			},
 		}
 		rows := func() (scheduled, others int, last time.Time) {
-			all, err := w.cat.SnapshotsHandle().List(t.Context())
+			all, err := w.cat.Snapshots().List(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,7 +84,7 @@ func TestARestoredClusterTakesASnapshotSoon(t *testing.T) {
 		w := newWorld(t, control.Options{})
 		cluster, err := w.cat.Cluster(t.Context())
 		if err == nil {
-			err = w.cat.SnapshotsHandle().Import(t.Context(), []catalog.SnapshotRow{{
+			err = w.cat.Snapshots().Import(t.Context(), []catalog.SnapshotRow{{
 				ID: meta.SnapshotID{Generation: cluster.Generation - 1, Number: 9}, State: catalog.SnapshotKept, Created: meta.MicrosOf(time.Now()),
 			}})
 		}
@@ -94,10 +94,10 @@ func TestARestoredClusterTakesASnapshotSoon(t *testing.T) {
 		taken := 0
 		w.opt.Schedule = &control.Schedule{Every: 24 * time.Hour, Keep: 2, Take: func(ctx context.Context) error {
 			taken++
-			row, err := w.cat.SnapshotsHandle().Begin(ctx, "b1", 7, true)
+			row, err := w.cat.Snapshots().Begin(ctx, "b1", 7, true)
 			next := row
 			next.State = catalog.SnapshotKept
-			return errors.Join(err, w.cat.SnapshotsHandle().Write(ctx, row, &next))
+			return errors.Join(err, w.cat.Snapshots().Write(ctx, row, &next))
 		}}
 		for _, n := range w.startAll(brokers("x")) {
 			n.control(w.cat)

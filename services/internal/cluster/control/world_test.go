@@ -48,7 +48,7 @@ func newWorld(t *testing.T, opt control.Options) *world {
 		t.Fatal(err)
 	}
 	w.cat = w.open(w.calls, catalog.Twins{})
-	if _, err := w.cat.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := w.cat.Namespaces().Create(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -150,7 +150,7 @@ func (w *world) serve(shards, copies int) {
 	}
 	for i := 0; shards > 0; i++ {
 		n := min(shards, meta.MaxShards)
-		s, _, err := w.cat.StreamsHandle().Create(w.t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: fmt.Sprintf("s%d", i)}, Shards: uint32(n)})
+		s, _, err := w.cat.Streams().Create(w.t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: fmt.Sprintf("s%d", i)}, Shards: uint32(n)})
 		if err != nil {
 			w.t.Fatal(err)
 		}

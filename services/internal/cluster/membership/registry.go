@@ -135,7 +135,7 @@ func (r *Registry) readAbsent(ctx context.Context) error {
 	if r.EverStarted() >= catalog.MaxMembers { // More brokers give no shard more replicas.
 		return nil
 	}
-	absent, err := r.opts.Catalog.AbsentBrokers(ctx)
+	absent, err := r.opts.Catalog.Features().AbsentBrokers(ctx)
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.
 	if err == nil && incarnation != 0 && s.Incarnation != incarnation {
 		return Stream{}, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the name now belongs to incarnation %d", name, incarnation, s.Incarnation)
 	}
-	return s, c.opts.Catalog.StreamsHandle().ExplainAbsent(ctx, name, incarnation, err)
+	return s, c.opts.Catalog.Streams().ExplainAbsent(ctx, name, incarnation, err)
 }
 
 func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stream {
@@ -188,7 +188,7 @@ func (c *Cache) create(ctx context.Context, req catalog.CreateStream, written bo
 			return catalog.StreamRow{}, err
 		}
 	}
-	row, _, err := c.opts.Catalog.StreamsHandle().CreatePlaced(ctx, req, place)
+	row, _, err := c.opts.Catalog.Streams().CreatePlaced(ctx, req, place)
 	return row, err
 }
 
@@ -204,7 +204,7 @@ func (c *Cache) Namespace(ctx context.Context, name string) (catalog.NamespaceCo
 // createNamespace creates a namespace in which an append creates its stream. If another caller
 // has created the namespace in the meantime, it returns that one.
 func (c *Cache) createNamespace(ctx context.Context, name string) (catalog.NamespaceRow, error) {
-	row, err := c.opts.Catalog.NamespacesHandle().Create(ctx, name, catalog.NamespaceConfig{CreateOnAppend: true}, "")
+	row, err := c.opts.Catalog.Namespaces().Create(ctx, name, catalog.NamespaceConfig{CreateOnAppend: true}, "")
 	if errors.Is(err, meta.ErrExists) {
 		return c.opts.Catalog.Namespace(ctx, name)
 	}

@@ -81,7 +81,7 @@ func TestAChangedRowIsReadAgain(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, Options{AutoCreate: true})
 			f.get(f.create(catalog.StreamConfig{RetentionRecords: 1}))
-			f.must(f.catalog.StreamsHandle().Update(t.Context(), app, catalog.StreamConfig{RetentionRecords: 2}, 0))
+			f.must(f.catalog.Streams().Update(t.Context(), app, catalog.StreamConfig{RetentionRecords: 2}, 0))
 			time.Sleep(4 * time.Second)
 			f.Grown(meta.StreamName{Namespace: "logs", Name: "other"})
 			if got := f.get(0).Effective.RetentionRecords; got != 1 {
@@ -111,7 +111,7 @@ func TestACallerNeverGetsAnotherIncarnation(t *testing.T) {
 	f := newFixture(t, Options{AutoCreate: true})
 	old := f.create(catalog.StreamConfig{})
 	f.get(old)
-	f.must(f.catalog.StreamsHandle().Delete(t.Context(), app, old))
+	f.must(f.catalog.Streams().Delete(t.Context(), app, old))
 	current := f.create(catalog.StreamConfig{})
 	if got := f.get(current).Incarnation; got != current {
 		t.Errorf("incarnation = %d, want %d", got, current)
@@ -124,7 +124,7 @@ func TestACallerNeverGetsAnotherIncarnation(t *testing.T) {
 func TestAFailedLoadDropsTheCachedRow(t *testing.T) {
 	f := newFixture(t, Options{AutoCreate: true})
 	f.get(f.create(catalog.StreamConfig{}))
-	f.must(f.catalog.StreamsHandle().Delete(t.Context(), app, 0))
+	f.must(f.catalog.Streams().Delete(t.Context(), app, 0))
 	_, loadErr := f.Load(t.Context(), app)
 	_, getErr := f.Get(t.Context(), app, 0)
 	if !errors.Is(loadErr, meta.ErrNotFound) || !errors.Is(getErr, meta.ErrNotFound) {
@@ -135,7 +135,7 @@ func TestAFailedLoadDropsTheCachedRow(t *testing.T) {
 func TestSettingsComeFromTheStreamThenItsNamespaceThenTheServer(t *testing.T) {
 	f := newFixture(t, Options{Defaults: catalog.StreamConfig{RetentionRecords: 1, ProducersMax: 1, SegmentAge: time.Hour}})
 	namespace := catalog.NamespaceConfig{Defaults: catalog.StreamConfig{RetentionRecords: 2, ProducersMax: 2}}
-	f.must(f.catalog.NamespacesHandle().Create(t.Context(), app.Namespace, namespace, ""))
+	f.must(f.catalog.Namespaces().Create(t.Context(), app.Namespace, namespace, ""))
 	f.create(catalog.StreamConfig{RetentionRecords: 3})
 	want := catalog.StreamConfig{RetentionRecords: 3, ProducersMax: 2, SegmentAge: time.Hour}
 	if got := f.get(0).Effective; !got.Equal(want) {
@@ -161,7 +161,7 @@ func TestAStreamIsCreatedOnFirstUseOnlyWhereThatIsAllowed(t *testing.T) {
 	} {
 		f := newFixture(t, Options{AutoCreate: c.auto})
 		if c.namespace != nil {
-			f.must(f.catalog.NamespacesHandle().Create(t.Context(), app.Namespace, *c.namespace, ""))
+			f.must(f.catalog.Namespaces().Create(t.Context(), app.Namespace, *c.namespace, ""))
 		}
 		var want error
 		if !c.created {

@@ -42,9 +42,9 @@ func (c *Cache) page(ctx context.Context, scope, after meta.StreamName) (_ []cat
 	defer cancel()
 	switch {
 	case scope.Namespace == "":
-		return c.opts.Catalog.StreamsHandle().ListAll(ctx, "", after, 0)
+		return c.opts.Catalog.Streams().ListAll(ctx, "", after, 0)
 	case scope.Name == "":
-		return c.opts.Catalog.StreamsHandle().ListAll(ctx, scope.Namespace+"/", after, 0)
+		return c.opts.Catalog.Streams().ListAll(ctx, scope.Namespace+"/", after, 0)
 	}
 	row, err := c.opts.Catalog.Stream(ctx, scope)
 	if errors.Is(err, meta.ErrNotFound) {

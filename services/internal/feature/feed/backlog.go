@@ -312,7 +312,7 @@ func (f *feed) sweepPage(ctx context.Context, note meta.Revision) (finished bool
 		return false, err
 	}
 	prefix, _, _ := strings.Cut(patterns[at.pattern], "*")
-	rows, next, err := f.catalog.StreamsHandle().List(ctx, f.row.Name.Namespace, prefix, at.after, backlogPage)
+	rows, next, err := f.catalog.Streams().List(ctx, f.row.Name.Namespace, prefix, at.after, backlogPage)
 	var work errgroup.Group
 	work.SetLimit(examiners)
 	for _, row := range rows {

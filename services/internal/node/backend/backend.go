@@ -234,6 +234,6 @@ func (b *Backend) takingSnapshot(ctx context.Context) bool {
 	if cat == nil {
 		return true
 	}
-	rows, err := cat.SnapshotsHandle().List(ctx)
+	rows, err := cat.Snapshots().List(ctx)
 	return err != nil || slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.State == catalog.SnapshotTaking })
 }

@@ -65,7 +65,7 @@ func TestAnEmptiedBucketIsAdoptedRepairedAndRestored(t *testing.T) {
 				acceptAdoption(t, n)
 				n.Cluster().Start()
 
-				snapshots, err := n.Catalog.SnapshotsHandle().List(t.Context())
+				snapshots, err := n.Catalog.Snapshots().List(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -102,7 +102,7 @@ func (r *restorer) importRemains(ctx context.Context, plan *Plan) error {
 	if err != nil {
 		return err
 	}
-	return cat.SnapshotsHandle().Import(ctx, snapshots)
+	return cat.Snapshots().Import(ctx, snapshots)
 }
 
 // publishCuts gives the new generation its first root, if the old cluster had shared objects.

@@ -85,7 +85,7 @@ func TestAStreamWhoseCloseIsLostIsNotDescribedAsClosed(t *testing.T) {
 				_, err = n.Send(ctx, id, broker.Append{Note: &entry.NotePayload{Close: true}, Level: replica.Archive})
 			}
 			if err == nil {
-				_, err = n.Catalog.StreamsHandle().NoteClosed(ctx, row)
+				_, err = n.Catalog.Streams().NoteClosed(ctx, row)
 			}
 			if err != nil {
 				t.Fatal(err)

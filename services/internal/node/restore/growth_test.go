@@ -15,7 +15,7 @@ import (
 // grow adds shards to the stream of a shard.
 func grow(t *testing.T, n *nodetest.Node, id meta.ShardID, shards uint32) catalog.StreamRow {
 	t.Helper()
-	row, err := n.Catalog.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: id.Stream, Shards: shards})
+	row, err := n.Catalog.Streams().Grow(t.Context(), catalog.GrowStream{Name: id.Stream, Shards: shards})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,7 +81,7 @@ func TestSnapshotWithoutLineagesKeepsOnlyItsRecords(t *testing.T) {
 	withoutLineage(t, func(t *testing.T, b bucket.Bucket, generation uint32) {
 		n, _ := restored(t, options(t, b))
 		id := wantTopic(t, n, generation+1, beforeSnapshot, afterSnapshot)
-		rows, err := n.Catalog.SnapshotsHandle().List(t.Context())
+		rows, err := n.Catalog.Snapshots().List(t.Context())
 		if err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
 			t.Fatalf("snapshots = %+v, %v, want one that is kept", rows, err)
 		}

@@ -15,7 +15,7 @@ func TestARestoreKeepsTheConfigsOfTopics(t *testing.T) {
 		old := start(t, nodetest.Options{})
 		changed := old.CreateWith("logs/changed", catalog.StreamConfig{RetentionAge: time.Hour})
 		old.Archive(changed, "a")
-		if _, err := old.Catalog.StreamsHandle().Update(t.Context(), changed.Stream, want, 0); err != nil {
+		if _, err := old.Catalog.Streams().Update(t.Context(), changed.Stream, want, 0); err != nil {
 			t.Fatal(err)
 		}
 		takeSnapshot(t, old)
@@ -24,7 +24,7 @@ func TestARestoreKeepsTheConfigsOfTopics(t *testing.T) {
 		old.Kill()
 
 		n, _ := restored(t, fromBucketOf(t, old))
-		rows, _, err := n.Catalog.StreamsHandle().List(t.Context(), "logs", "", "", 0)
+		rows, _, err := n.Catalog.Streams().List(t.Context(), "logs", "", "", 0)
 		if err != nil || len(rows) != 2 {
 			t.Fatalf("restored %d streams (error %v), want 2", len(rows), err)
 		}

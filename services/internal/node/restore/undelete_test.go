@@ -52,7 +52,7 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 				}
 				v.check(t, n)
 				v.mixedValues = append(v.mixedValues, archiveEach(n, v.mixed, "m6", large("m7"))...)
-				rows, err := n.Catalog.SnapshotsHandle().List(t.Context())
+				rows, err := n.Catalog.Snapshots().List(t.Context())
 				if err == nil {
 					err = n.Broker.Snapshots().Drop(t.Context(), rows[0])
 				}

@@ -325,7 +325,7 @@ func TestN12_RequestsNameTheIncarnation(t *testing.T) {
 	w.put("a/b", "old")
 	// Behind the edge's back, so that what it has cached is stale.
 	id := meta.StreamName{Namespace: "a", Name: "b"}
-	if _, err := w.Catalog.StreamsHandle().Delete(ctx, id, 0); err != nil {
+	if _, err := w.Catalog.Streams().Delete(ctx, id, 0); err != nil {
 		t.Fatal(err)
 	}
 	fresh, err := w.catalog.CreateStream(ctx, &varvev1.CreateStreamRequest{Stream: "a/b"})

@@ -64,7 +64,7 @@ func adminMustStream(w *world, name string) api.Stream {
 
 func adminSetDefaults(w *world, config catalog.NamespaceConfig) {
 	w.t.Helper()
-	if _, err := w.Any().Catalog.NamespacesHandle().Update(w.t.Context(), meta.DefaultNamespace, config, 0); err != nil {
+	if _, err := w.Any().Catalog.Namespaces().Update(w.t.Context(), meta.DefaultNamespace, config, 0); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -46,7 +46,7 @@ func withStallingCatalog(t *testing.T, f func(t *testing.T, w *world, stalled *a
 // changeUnnoticed changes a topic's settings as another broker would.
 func (w *world) changeUnnoticed(id meta.ShardID, config catalog.StreamConfig) {
 	w.t.Helper()
-	if _, err := w.Nodes[0].Catalog.StreamsHandle().Update(w.t.Context(), id.Stream, config, 0); err != nil {
+	if _, err := w.Nodes[0].Catalog.Streams().Update(w.t.Context(), id.Stream, config, 0); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -207,7 +207,7 @@ func (w *Writer) countReplicas(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	absent, err := w.opts.Catalog.AbsentBrokers(ctx)
+	absent, err := w.opts.Catalog.Features().AbsentBrokers(ctx)
 	if err == nil {
 		err = w.opts.Catalog.Restore().RaiseReplicas(ctx, uint64(max(1, min(w.opts.Replicas, len(running)+len(absent)))))
 	}

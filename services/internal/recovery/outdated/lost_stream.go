@@ -51,7 +51,7 @@ func (c check) findLostStreams(marks map[meta.ShardID]mark, known map[meta.Strea
 // bringBack repeats what the catalog has lost of a name: the delete of the known incarnation and the creation
 // of the lost one, or a growth.
 func (c check) bringBack(ctx context.Context, name meta.StreamName, known knownStream, lost lostStream, marks map[meta.ShardID]mark) error {
-	tombstone, err := c.Catalog.TombstonesHandle().Get(ctx, name)
+	tombstone, err := c.Catalog.Tombstones().Get(ctx, name)
 	if unlessUnknown(err) != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (c check) bringBack(ctx context.Context, name meta.StreamName, known knownS
 	}
 	if known.incarnation == lost.incarnation {
 		c.Logger.Warn("adding the shards that the recovered catalog had lost", "stream", name.String())
-		return unlessUnknown(c.Catalog.StreamsHandle().Regrow(ctx, s.Shards))
+		return unlessUnknown(c.Catalog.Streams().Regrow(ctx, s.Shards))
 	}
 	if known.incarnation != 0 { // Only its delete can have freed the name, even if the bucket lacks the tombstone.
 		if err := c.repeatDelete(ctx, name, known.incarnation); err != nil {
@@ -77,7 +77,7 @@ func (c check) bringBack(ctx context.Context, name meta.StreamName, known knownS
 		}
 		return c.leaveOut(ctx, catalog.LeftOut{Name: name, Incarnation: lost.incarnation})
 	}
-	err = c.Catalog.StreamsHandle().Recreate(ctx, s)
+	err = c.Catalog.Streams().Recreate(ctx, s)
 	if errors.Is(err, meta.ErrExists) { // A restore had left it out, or another stream has its name.
 		return c.leaveOut(ctx, catalog.LeftOut{Name: name, Incarnation: lost.incarnation})
 	}

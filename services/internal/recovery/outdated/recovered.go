@@ -62,7 +62,7 @@ func (c check) compareBucket(ctx context.Context) error {
 	}
 	streams := map[meta.StreamName]knownStream{}
 	var archived []meta.ShardID
-	for s, err := range c.Catalog.StreamsHandle().Each(ctx, at) {
+	for s, err := range c.Catalog.Streams().Each(ctx, at) {
 		if err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func (c check) findLostSnapshots(ctx context.Context) error {
 		} else if errors.Is(err, bucket.ErrNotExist) {
 			row.State = catalog.SnapshotGone
 		}
-		if err := c.Catalog.SnapshotsHandle().Recover(ctx, row, c.setback.Recovered); err != nil {
+		if err := c.Catalog.Snapshots().Recover(ctx, row, c.setback.Recovered); err != nil {
 			return err
 		}
 	}
@@ -197,7 +197,7 @@ func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]kn
 }
 
 func (c check) repeatDelete(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) error {
-	if _, err := c.Catalog.StreamsHandle().Delete(ctx, name, incarnation); err != nil {
+	if _, err := c.Catalog.Streams().Delete(ctx, name, incarnation); err != nil {
 		return unlessUnknown(err)
 	}
 	c.Logger.Warn("repeated a delete that the recovered catalog had lost", "stream", name.String())

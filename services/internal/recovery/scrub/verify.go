@@ -27,7 +27,7 @@ type verifier struct {
 }
 
 func (s *Scrubber) updateMetrics(ctx context.Context) error {
-	_, result, err := s.opts.Catalog.SnapshotsHandle().Checked(ctx)
+	_, result, err := s.opts.Catalog.Snapshots().Checked(ctx)
 	if err == nil {
 		s.verified.Set(float64(result.Created / 1e6))
 		s.failing.Set(float64(min(len(result.Failure), 1)))
@@ -43,9 +43,9 @@ func (s *Scrubber) checkCluster(ctx context.Context) error {
 		return err
 	}
 	cat := s.opts.Catalog
-	all, _, snapshotsErr := cat.SnapshotsHandle().Checked(ctx)
-	last, lastErr := cat.SnapshotsHandle().Verified(ctx)
-	failed, failedErr := cat.SnapshotsHandle().Failed(ctx)
+	all, _, snapshotsErr := cat.Snapshots().Checked(ctx)
+	last, lastErr := cat.Snapshots().Verified(ctx)
+	failed, failedErr := cat.Snapshots().Failed(ctx)
 	notes, notesErr := cat.Damage().Objects(ctx)
 	shards, shardsErr := cat.Damage().Shards(ctx)
 	err := cmp.Or(snapshotsErr, lastErr, failedErr, notesErr, shardsErr, planner.DeleteDiscarded(ctx, cat, s.opts.Store.Ownership().Generation()))
@@ -99,7 +99,7 @@ func keeps(kept []catalog.SnapshotRow, d catalog.Damage) bool {
 func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow, due *share) error {
 	cat, loss := s.opts.Catalog, ""
 	losses, err := s.plan(ctx, planner.Options{Snapshot: row.ID.Key(), Pieces: due.offer})
-	if now, listErr := cat.SnapshotsHandle().List(ctx); !slices.Contains(now, row) {
+	if now, listErr := cat.Snapshots().List(ctx); !slices.Contains(now, row) {
 		return listErr
 	}
 	switch {
@@ -111,10 +111,10 @@ func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow, due *sha
 		loss = fmt.Sprintf("%s (1 of %d losses)", losses[0], len(losses))
 	}
 	s.readShare(ctx, due)
-	if noted, err := cat.SnapshotsHandle().NoteChecked(ctx, row, loss); err != nil || !noted {
+	if noted, err := cat.Snapshots().NoteChecked(ctx, row, loss); err != nil || !noted {
 		return err
 	}
-	_, result, err := cat.SnapshotsHandle().Checked(ctx)
+	_, result, err := cat.Snapshots().Checked(ctx)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow, due *sha
 	} else if loss != "" {
 		s.opts.Logger.Warn("a restore of an earlier snapshot would lose data", "snapshot", row.ID.String(), "loss", loss)
 	}
-	return cat.SnapshotsHandle().SetVerified(ctx, result)
+	return cat.Snapshots().SetVerified(ctx, result)
 }
 
 // plan returns the losses of a restore, and has the shards and packs that it doubts examined.

@@ -41,7 +41,7 @@ func (a *atomicity) check(snapshot meta.SnapshotID, id meta.ShardID, t *particip
 
 // taken returns the id of the snapshot that is being taken, or zero if none is known.
 func (s *Service) taken(ctx context.Context) meta.SnapshotID {
-	rows, _ := s.opts.Catalog.SnapshotsHandle().List(ctx) // Without its cuts, the snapshot turns out not to be atomic.
+	rows, _ := s.opts.Catalog.Snapshots().List(ctx) // Without its cuts, the snapshot turns out not to be atomic.
 	if i := slices.IndexFunc(rows, func(r catalog.SnapshotRow) bool { return r.State == catalog.SnapshotTaking }); i >= 0 {
 		return rows[i].ID
 	}

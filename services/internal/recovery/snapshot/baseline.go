@@ -36,7 +36,7 @@ func (s *Service) awaitAbsentBrokers(ctx context.Context) {
 	defer cancel()
 	for ctx.Err() == nil {
 		job.Sleep(ctx, baselineRetry)
-		absent, err := s.opts.Catalog.AbsentBrokers(ctx)
+		absent, err := s.opts.Catalog.Features().AbsentBrokers(ctx)
 		if err == nil && len(absent) == 0 {
 			return
 		}

@@ -18,7 +18,7 @@ func (s *Service) Drop(ctx context.Context, row catalog.SnapshotRow) error {
 	if row.State == catalog.SnapshotKept {
 		next := row
 		next.State, next.By, next.Boot = catalog.SnapshotLeaving, s.opts.Broker, s.opts.Boot
-		if err := s.opts.Catalog.SnapshotsHandle().Write(ctx, row, &next); err != nil {
+		if err := s.opts.Catalog.Snapshots().Write(ctx, row, &next); err != nil {
 			return err
 		}
 	}
@@ -29,7 +29,7 @@ func (s *Service) Drop(ctx context.Context, row catalog.SnapshotRow) error {
 // Clean advances the removal of the snapshots that were deleted or never completed. The broker
 // calls it periodically and after [Host.CleanSoon].
 func (s *Service) Clean(ctx context.Context) error {
-	rows, err := s.opts.Catalog.SnapshotsHandle().List(ctx)
+	rows, err := s.opts.Catalog.Snapshots().List(ctx)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (s *Service) Clean(ctx context.Context) error {
 		if row.State == catalog.SnapshotTaking && !s.inProgress(row) {
 			// It passes through "leaving" because its descriptor may have been written.
 			why := fmt.Sprintf("broker %s stopped or could not reach the catalog while it took the snapshot", row.By)
-			if err := s.opts.Catalog.SnapshotsHandle().Fail(ctx, row, why); err != nil {
+			if err := s.opts.Catalog.Snapshots().Fail(ctx, row, why); err != nil {
 				return err
 			}
 			s.opts.Host.CleanSoon()
@@ -63,8 +63,8 @@ func (s *Service) Clean(ctx context.Context) error {
 func (s *Service) RemoveOrphans(ctx context.Context) error {
 	store := s.opts.Store
 	ids, listErr := store.Snapshots().IDs(ctx) // This comes first, because a row is written before its objects.
-	rows, rowsErr := s.opts.Catalog.SnapshotsHandle().List(ctx)
-	failed, failedErr := s.opts.Catalog.SnapshotsHandle().Failed(ctx)
+	rows, rowsErr := s.opts.Catalog.Snapshots().List(ctx)
+	failed, failedErr := s.opts.Catalog.Snapshots().Failed(ctx)
 	if err := errors.Join(listErr, rowsErr, failedErr); err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (s *Service) remove(ctx context.Context, row catalog.SnapshotRow) error {
 	if err := s.opts.Store.Snapshots().Remove(ctx, row.ID); err != nil {
 		return err
 	}
-	return s.opts.Catalog.SnapshotsHandle().Write(ctx, row, nil)
+	return s.opts.Catalog.Snapshots().Write(ctx, row, nil)
 }
 
 // unpin has the shards in one part of a deleted snapshot scanned for the objects that only

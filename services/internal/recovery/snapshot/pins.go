@@ -137,7 +137,7 @@ func (s *Service) suspect(ctx context.Context, id meta.SnapshotID, err error) er
 
 // stillKept is false only if the catalog says that a snapshot has been deleted.
 func (s *Service) stillKept(ctx context.Context, id meta.SnapshotID) bool {
-	rows, err := s.opts.Catalog.SnapshotsHandle().List(ctx)
+	rows, err := s.opts.Catalog.Snapshots().List(ctx)
 	return err != nil || slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.ID == id && r.State == catalog.SnapshotKept })
 }
 

@@ -152,7 +152,7 @@ func (s *Service) readProgress(ctx context.Context, id meta.SnapshotID) (map[met
 
 // Taking reports whether a snapshot may be between the capture of the progress and that of the records.
 func (s *Service) Taking(ctx context.Context) (bool, error) {
-	rows, err := s.opts.Catalog.SnapshotsHandle().List(ctx)
+	rows, err := s.opts.Catalog.Snapshots().List(ctx)
 	return slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.State == catalog.SnapshotTaking }), err
 }
 

@@ -97,7 +97,7 @@ func (s *Service) TakeAndWait(ctx context.Context) (catalog.SnapshotRow, error) 
 // start begins a snapshot. The channel receives its final row.
 func (s *Service) start(ctx context.Context, scheduled bool) (catalog.SnapshotRow, <-chan catalog.SnapshotRow, error) {
 	s.taking.Add(1)
-	row, err := s.opts.Catalog.SnapshotsHandle().Begin(ctx, s.opts.Broker, s.opts.Boot, scheduled)
+	row, err := s.opts.Catalog.Snapshots().Begin(ctx, s.opts.Broker, s.opts.Boot, scheduled)
 	if err != nil {
 		s.taking.Add(-1)
 		return row, nil, err
@@ -117,7 +117,7 @@ func (s *Service) start(ctx context.Context, scheduled bool) (catalog.SnapshotRo
 func (s *Service) complete(ctx context.Context, row catalog.SnapshotRow) catalog.SnapshotRow {
 	next, err := s.write(ctx, row)
 	if err == nil {
-		err = s.opts.Catalog.SnapshotsHandle().Write(ctx, row, &next)
+		err = s.opts.Catalog.Snapshots().Write(ctx, row, &next)
 	}
 	if err == nil {
 		s.opts.Logger.Info("a snapshot was taken", "snapshot", row.ID.String(), "streams", next.Streams, "shards not captured in full", next.Missing)
@@ -130,7 +130,7 @@ func (s *Service) complete(ctx context.Context, row catalog.SnapshotRow) catalog
 	if next.State == catalog.SnapshotKept && errors.Is(err, meta.ErrUnknown) {
 		return row // The row may say "kept" after all. The next Clean finds out.
 	}
-	if errors.Is(s.opts.Catalog.SnapshotsHandle().Fail(ctx, row, err.Error()), meta.ErrConflict) {
+	if errors.Is(s.opts.Catalog.Snapshots().Fail(ctx, row, err.Error()), meta.ErrConflict) {
 		// Another broker considered this one lost, and may have cleaned up before the last write.
 		_ = s.opts.Store.Snapshots().Hide(ctx, row.ID)
 		_ = s.opts.Store.Snapshots().Remove(ctx, row.ID)
@@ -142,7 +142,7 @@ func (s *Service) complete(ctx context.Context, row catalog.SnapshotRow) catalog
 func (s *Service) setState(ctx context.Context, row catalog.SnapshotRow, state catalog.SnapshotState) error {
 	next := row
 	next.State = state
-	return s.opts.Catalog.SnapshotsHandle().Write(ctx, row, &next)
+	return s.opts.Catalog.Snapshots().Write(ctx, row, &next)
 }
 
 // Missing lists the shards whose newest records a snapshot may lack.

@@ -69,7 +69,7 @@ func (s *Service) Undelete(ctx context.Context, u Undelete) (Undeleted, error) {
 // keep takes a snapshot out of the schedule, so that it stays until an operator deletes it.
 // The copy may take longer than the schedule would keep the snapshot.
 func (s *Service) keep(ctx context.Context, id meta.SnapshotID) error {
-	rows, err := s.opts.Catalog.SnapshotsHandle().List(ctx)
+	rows, err := s.opts.Catalog.Snapshots().List(ctx)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s *Service) keep(ctx context.Context, id meta.SnapshotID) error {
 	}
 	next := rows[i]
 	next.Scheduled = false
-	return s.opts.Catalog.SnapshotsHandle().Write(ctx, rows[i], &next)
+	return s.opts.Catalog.Snapshots().Write(ctx, rows[i], &next)
 }
 
 // filling reports whether an undelete has yet to complete any of the shards.
@@ -213,7 +213,7 @@ func (s *Service) recoveredOffsets(ctx context.Context, as meta.StreamName, o *o
 // copyLetters copies the dead letters of a stream's queues. They must exist before the queues do.
 func (s *Service) copyLetters(ctx context.Context, job *copyJob, owner catalog.StreamRow, o *original) error {
 	for group, letters := range o.letters {
-		target, _, err := s.opts.Catalog.StreamsHandle().Create(ctx, catalog.CreateStream{
+		target, _, err := s.opts.Catalog.Streams().Create(ctx, catalog.CreateStream{
 			Name: meta.DeadLetterStream(owner.Name, owner.Incarnation, group), Shards: letters.Stream.Shards, Request: owner.Request, Filling: true,
 			Owner: owner.Name.Namespace, QueueOf: owner.Name,
 		})

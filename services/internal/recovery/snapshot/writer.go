@@ -71,7 +71,7 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 // eachBatch passes on all streams of a revision, a batch at a time.
 func (s *Service) eachBatch(ctx context.Context, at meta.Revision, visit func([]catalog.StreamShards) error) error {
 	var batch []catalog.StreamShards
-	for stream, err := range s.opts.Catalog.StreamsHandle().Each(ctx, at) {
+	for stream, err := range s.opts.Catalog.Streams().Each(ctx, at) {
 		if err == nil && len(batch) == streamsPerBatch {
 			err, batch = visit(batch), batch[:0]
 		}
@@ -198,7 +198,7 @@ func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 
 // addNames writes the tombstones and the purges. It ends the part, because those of the settings hold no stream.
 func (w *partWriter) addNames(ctx context.Context, cat *catalog.Catalog) error {
-	if err := w.addEach(ctx, cat.TombstonesHandle().Each(ctx, w.header.Revision), &w.part.Tombstones); err != nil {
+	if err := w.addEach(ctx, cat.Tombstones().Each(ctx, w.header.Revision), &w.part.Tombstones); err != nil {
 		return err
 	}
 	if err := w.addEach(ctx, cat.PurgedNames().Each(ctx, w.header.Revision), &w.part.Purged); err != nil {

@@ -87,7 +87,7 @@ func (r *round) noteHold(ctx context.Context, applied catalog.StreamConfig, trim
 	}
 	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
 	defer cancel()
-	notes := catalog.Holds{Catalog: r.a.opts.Catalog}
+	notes := r.a.opts.Catalog.Holds()
 	var err error
 	if r.isHeld() {
 		err = notes.Note(ctx, note)

@@ -57,7 +57,7 @@ func (s *Service) grant(ctx context.Context, row *catalog.StreamRow, r *reprieve
 		return deadline, nil
 	}
 	note := catalog.Hold{Shard: row.Shard(0), Holder: r.holder, Until: deadline}
-	if err := (catalog.Holds{Catalog: s.opts.Catalog}).Note(ctx, note); err != nil { // The next examination notes it again.
+	if err := s.opts.Catalog.Holds().Note(ctx, note); err != nil { // The next examination notes it again.
 		s.opts.Logger.Debug("noting the holder of an expired stream failed", "stream", row.Name.String(), "error", err)
 	}
 	return deadline, nil

@@ -81,7 +81,7 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 			w.catalog, err = catalog.Open(t.Context(), w, catalog.Options{})
 		}
 		if err == nil {
-			_, err = w.catalog.NamespacesHandle().Create(t.Context(), "n", catalog.NamespaceConfig{}, "")
+			_, err = w.catalog.Namespaces().Create(t.Context(), "n", catalog.NamespaceConfig{}, "")
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -109,7 +109,7 @@ func (w *world) running(rank int) *Service {
 
 func (w *world) create(name string, config catalog.StreamConfig) *catalog.StreamRow {
 	w.t.Helper()
-	row, _, err := w.catalog.StreamsHandle().Create(w.t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: name}, Config: config})
+	row, _, err := w.catalog.Streams().Create(w.t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: name}, Config: config})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -369,7 +369,7 @@ func TestABacklogIsTakenOverWhenItStandsStillAndWaitsForPurges(t *testing.T) {
 func TestALongTTLStartsWithTheCreation(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		s, before := w.running(0), w.writes.Load()
-		row, _, err := w.catalog.StreamsHandle().Create(t.Context(), catalog.CreateStream{
+		row, _, err := w.catalog.Streams().Create(t.Context(), catalog.CreateStream{
 			Name: meta.StreamName{Namespace: "n", Name: "s"}, Config: catalog.StreamConfig{TTL: time.Hour}, Deadline: s.FirstDeadline(time.Hour),
 		})
 		if err = errors.Join(err, s.Use(t.Context(), &row), s.CheckAppend(&row)); err != nil || w.writes.Load()-before != 1 {

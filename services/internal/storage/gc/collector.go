@@ -243,7 +243,7 @@ func readHolds(ctx context.Context, cat *catalog.Catalog) (h holds, err error) {
 // snapshots returns the snapshots that keep objects, or [ErrWait] while one is being taken,
 // because it is not known yet what that one will keep.
 func snapshots(ctx context.Context, cat *catalog.Catalog) ([]catalog.SnapshotRow, error) {
-	rows, err := cat.SnapshotsHandle().List(ctx)
+	rows, err := cat.Snapshots().List(ctx)
 	var keeping []catalog.SnapshotRow
 	for _, row := range rows {
 		switch row.State {

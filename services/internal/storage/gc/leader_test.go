@@ -60,10 +60,10 @@ func withLeader(t *testing.T, options tiering.Options, test func(*testing.T, *le
 		must(t, err)
 		l.catalog, err = catalog.Open(t.Context(), kv, catalog.Options{})
 		must(t, err)
-		_, err = l.catalog.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "")
+		_, err = l.catalog.Namespaces().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "")
 		must(t, err)
 		name := meta.StreamName{Namespace: "logs", Name: "app/events"}
-		stream, _, err := l.catalog.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name, Shards: 1})
+		stream, _, err := l.catalog.Streams().Create(t.Context(), catalog.CreateStream{Name: name, Shards: 1})
 		must(t, err)
 		l.row, err = l.catalog.Shard(t.Context(), stream.Shard(0))
 		must(t, err)

@@ -93,7 +93,7 @@ func startRigOn(t *testing.T, kv kvstore.KV, perKey time.Duration) *rig {
 	must(t, err)
 	r.catalog, err = catalog.Open(t.Context(), kv, catalog.Options{})
 	must(t, err)
-	_, err = r.catalog.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "")
+	_, err = r.catalog.Namespaces().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "")
 	must(t, err)
 	store, err := tiering.New(tiering.Options{Bucket: r.faults, Cluster: cluster.ID})
 	must(t, err)
@@ -121,13 +121,13 @@ func startRigOn(t *testing.T, kv kvstore.KV, perKey time.Duration) *rig {
 func (r *rig) deleteStreams(prefix string, streams, objects int) {
 	for i := range streams {
 		name := meta.StreamName{Namespace: "logs", Name: fmt.Sprint(prefix, i)}
-		row, _, err := r.catalog.StreamsHandle().Create(r.t.Context(), catalog.CreateStream{Name: name, Shards: 1})
+		row, _, err := r.catalog.Streams().Create(r.t.Context(), catalog.CreateStream{Name: name, Shards: 1})
 		must(r.t, err)
 		for k := range objects {
 			_, err := r.objects.Put(r.t.Context(), fmt.Sprintf("streams/%s/%d", row.Shard(0).Key(), k), bucket.Bytes(nil), bucket.PutOptions{})
 			must(r.t, err)
 		}
-		_, err = r.catalog.StreamsHandle().Delete(r.t.Context(), name, 0)
+		_, err = r.catalog.Streams().Delete(r.t.Context(), name, 0)
 		must(r.t, err)
 	}
 }

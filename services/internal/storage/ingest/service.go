@@ -33,7 +33,7 @@ type Service struct {
 
 // New returns a service.
 func New(o Options) *Service {
-	return &Service{opts: o, migrations: catalog.MigrationsOf(o.Catalog)}
+	return &Service{opts: o, migrations: o.Catalog.Migrations()}
 }
 
 // saveJournal fails unless the bucket has all changes of the catalog so far.

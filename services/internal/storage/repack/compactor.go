@@ -298,7 +298,7 @@ func (c *Compactor) Purge(ctx context.Context, p catalog.Purge) error {
 	if err != nil || root.IsZero() {
 		return err
 	}
-	return c.opts.Catalog.PackPurgesHandle().Note(ctx, p)
+	return c.opts.Catalog.PackPurges().Note(ctx, p)
 }
 
 // forEach calls f for 0 to n-1, up to limit at once. The error says that ctx has ended, and then

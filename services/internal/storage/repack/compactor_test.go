@@ -276,7 +276,7 @@ func TestNothingIsDroppedWhileTheSnapshotsAreNotKnown(t *testing.T) {
 				w.Fatalf("%s the index has %d packs and the bucket %d, want %d", when, len(got), len(w.packs()), len(packs))
 			}
 		}
-		_, err := w.catalog.SnapshotsHandle().Begin(w.Context(), "a", 1, false)
+		_, err := w.catalog.Snapshots().Begin(w.Context(), "a", 1, false)
 		w.must(err)
 		wantAll("while a snapshot is being taken")
 		p.wantProblem("")

@@ -76,7 +76,7 @@ func (r *round) findDeleted(ctx context.Context, shards []meta.ShardID, pins map
 	if len(covered) == 0 {
 		return nil, nil
 	}
-	notes, err := r.opts.Catalog.PackPurgesHandle().Find(ctx, covered)
+	notes, err := r.opts.Catalog.PackPurges().Find(ctx, covered)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func pinnedIn(pins map[meta.ShardID][]plan.Pin) map[incarnation]bool {
 
 // deletedThrough returns the last deleted incarnation of the names of some shards.
 func (r *round) deletedThrough(ctx context.Context, shards []meta.ShardID) (map[meta.StreamName]meta.Incarnation, error) {
-	tombstones, err := r.opts.Catalog.TombstonesHandle().Find(ctx, streamsOf(shards))
+	tombstones, err := r.opts.Catalog.Tombstones().Find(ctx, streamsOf(shards))
 	through := make(map[meta.StreamName]meta.Incarnation, len(tombstones))
 	for _, t := range tombstones {
 		through[t.Stream] = t.Through

@@ -40,7 +40,7 @@ type noteSummary struct {
 }
 
 func (r *round) summarizeNotes(ctx context.Context) error {
-	for notes, err := range r.opts.Catalog.PackPurgesHandle().Pages(ctx) {
+	for notes, err := range r.opts.Catalog.PackPurges().Pages(ctx) {
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ type tracker struct {
 // trackPurges compares the catalog's notes with the index of the published root.
 func (r *round) trackPurges(ctx context.Context) error {
 	t := tracker{round: r, next: purges{deleted: r.deleted}, unread: r.unreadPacks(), unindexed: r.hasUnindexedForeignPacks()}
-	for notes, err := range r.opts.Catalog.PackPurgesHandle().Pages(ctx) {
+	for notes, err := range r.opts.Catalog.PackPurges().Pages(ctx) {
 		if err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (r *round) trackPurges(ctx context.Context) error {
 	t.next.finished.sort()
 	r.purges = t.next
 	t.reportPurges()
-	if err := r.opts.Catalog.PackPurgesHandle().Add(ctx, r.unnoted); err != nil {
+	if err := r.opts.Catalog.PackPurges().Add(ctx, r.unnoted); err != nil {
 		return err
 	}
 	return r.endPurges(ctx)
@@ -193,9 +193,9 @@ func (c *Compactor) endPurges(ctx context.Context) error {
 	if !slices.ContainsFunc(p.finished, done) {
 		return nil
 	}
-	for notes, err := range c.opts.Catalog.PackPurgesHandle().Pages(ctx) {
+	for notes, err := range c.opts.Catalog.PackPurges().Pages(ctx) {
 		if err == nil {
-			err = c.opts.Catalog.PackPurgesHandle().End(ctx, slices.DeleteFunc(notes, func(note catalog.PackPurge) bool {
+			err = c.opts.Catalog.PackPurges().End(ctx, slices.DeleteFunc(notes, func(note catalog.PackPurge) bool {
 				root := *p.finished.find(maphash.Comparable(c.seed, note))
 				return root == 0 || root > c.deletes.done
 			}))

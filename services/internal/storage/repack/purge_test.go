@@ -69,7 +69,7 @@ func TestNothingIsRemovedBeforeTheTombstoneIsInTheBucket(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.create("a")
 		w.archive(2, a)
-		_, err := w.catalog.StreamsHandle().Delete(w.Context(), a.id.Stream, 0)
+		_, err := w.catalog.Streams().Delete(w.Context(), a.id.Stream, 0)
 		w.must(err)
 		p := w.start()
 		allow := p.faults.Inject(fault.Fault{Op: fault.Put, Key: "tombstones/", Before: bucket.ErrDenied, Times: -1})
@@ -184,7 +184,7 @@ func TestAnOverduePurgeRaisesAnAlarm(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a, b := w.create("a"), w.create("b")
 		w.archive(1, a, b)
-		_, err := w.catalog.SnapshotsHandle().Begin(w.Context(), "a", 1, false)
+		_, err := w.catalog.Snapshots().Begin(w.Context(), "a", 1, false)
 		w.must(err)
 		w.delete(b, true)
 		p := w.start()

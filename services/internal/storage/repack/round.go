@@ -244,7 +244,7 @@ func (r *round) readInput(ctx context.Context) error {
 	}
 	var namespaces []catalog.NamespaceRow
 	for after, more := "", true; more; more = after != "" {
-		rows, next, err := r.opts.Catalog.NamespacesHandle().List(ctx, "", after, 0)
+		rows, next, err := r.opts.Catalog.Namespaces().List(ctx, "", after, 0)
 		if err != nil {
 			return err
 		}

@@ -70,7 +70,7 @@ func (r *round) unfold(ctx context.Context) {
 	for _, t := range found {
 		deleted[t], r.again, r.unproven = true, true, true
 		note := catalog.Purge{Stream: t.Stream, Incarnation: t.Through} // It keeps the row from being folded again.
-		err = cmp.Or(err, r.opts.Catalog.PackPurgesHandle().Note(ctx, note), r.opts.Catalog.TombstonesHandle().Raise(ctx, t))
+		err = cmp.Or(err, r.opts.Catalog.PackPurges().Note(ctx, note), r.opts.Catalog.Tombstones().Raise(ctx, t))
 	}
 	if err != nil {
 		r.report.failed(opTombstone, err)

@@ -84,7 +84,7 @@ func newWorld(t testing.TB, b bucket.Bucket) *world {
 	w.must(err)
 	w.catalog, err = catalog.Open(t.Context(), w.kv, catalog.Options{})
 	w.must(err)
-	_, err = w.catalog.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "")
+	_, err = w.catalog.Namespaces().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "")
 	w.must(err)
 	w.leader = w.store(w.bucket)
 	return w
@@ -110,7 +110,7 @@ func (w *world) store(b bucket.Bucket) *tiering.Store {
 
 func (w *world) create(name string) *shard {
 	w.Helper()
-	row, _, err := w.catalog.StreamsHandle().Create(w.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
+	row, _, err := w.catalog.Streams().Create(w.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
 	w.must(err)
 	s := &shard{id: row.Shard(0), lineage: meta.NewLineage(1, 0)}
 	w.shards = append(w.shards, s)
@@ -120,17 +120,17 @@ func (w *world) create(name string) *shard {
 // delete deletes a stream as the broker and its garbage collection do.
 func (w *world) delete(s *shard, whole bool) {
 	w.Helper()
-	gone, err := w.catalog.StreamsHandle().Delete(w.Context(), s.id.Stream, s.id.Incarnation)
+	gone, err := w.catalog.Streams().Delete(w.Context(), s.id.Stream, s.id.Incarnation)
 	w.must(err)
 	w.must(w.leader.Tombstones().Put(w.Context(), gone.Tombstone))
-	w.must(w.catalog.PackPurgesHandle().Note(w.Context(), catalog.Purge{Stream: s.id.Stream, Incarnation: s.id.Incarnation, Whole: whole}))
+	w.must(w.catalog.PackPurges().Note(w.Context(), catalog.Purge{Stream: s.id.Stream, Incarnation: s.id.Incarnation, Whole: whole}))
 	s.deleted = true
 }
 
 // snapshot takes a snapshot that names the newest marks of some shards.
 func (w *world) snapshot(shards ...*shard) catalog.SnapshotRow {
 	w.Helper()
-	row, err := w.catalog.SnapshotsHandle().Begin(w.Context(), "a", 1, false)
+	row, err := w.catalog.Snapshots().Begin(w.Context(), "a", 1, false)
 	w.must(err)
 	w.mu.Lock()
 	for _, s := range shards {
@@ -139,16 +139,16 @@ func (w *world) snapshot(shards ...*shard) catalog.SnapshotRow {
 	w.mu.Unlock()
 	kept := row
 	kept.State = catalog.SnapshotKept
-	w.must(w.catalog.SnapshotsHandle().Write(w.Context(), row, &kept))
+	w.must(w.catalog.Snapshots().Write(w.Context(), row, &kept))
 	return kept
 }
 
 func (w *world) dropSnapshots() {
 	w.Helper()
-	rows, err := w.catalog.SnapshotsHandle().List(w.Context())
+	rows, err := w.catalog.Snapshots().List(w.Context())
 	w.must(err)
 	for _, row := range rows {
-		w.must(w.catalog.SnapshotsHandle().Write(w.Context(), row, nil))
+		w.must(w.catalog.Snapshots().Write(w.Context(), row, nil))
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 // Find returns those of the given incarnations that a folded tombstone covers. It reads the files from the newest
 // backwards until all are found, and skips those that are older than the incarnations.
 func Find(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, incarnations []meta.Tombstone) ([]meta.Tombstone, error) {
-	folded, err := cat.TombstonesHandle().Folded(ctx)
+	folded, err := cat.Tombstones().Folded(ctx)
 	candidates := slices.DeleteFunc(slices.Clone(incarnations), func(t meta.Tombstone) bool { return t.Through >= folded.Floor })
 	if err != nil || len(candidates) == 0 {
 		return nil, err
@@ -71,7 +71,7 @@ func (s *search) inFiles(ctx context.Context, store *tiering.Store, newest strin
 
 // WithPrefix returns the folded tombstones of the names in a namespace that begin with a prefix. It reads all files.
 func WithPrefix(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, prefix meta.StreamName) (map[meta.StreamName]meta.Incarnation, error) {
-	folded, err := cat.TombstonesHandle().Folded(ctx)
+	folded, err := cat.Tombstones().Folded(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -94,7 +94,7 @@ func (f *fold) addRows(ctx context.Context, old meta.Revision, now meta.Micros) 
 	if err != nil {
 		return err
 	}
-	folded, err := cat.TombstonesHandle().Folded(ctx)
+	folded, err := cat.Tombstones().Folded(ctx)
 	if err = errors.Join(err, cat.PurgedNames().Forget(ctx)); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (f *fold) addRows(ctx context.Context, old meta.Revision, now meta.Micros) 
 	f.kept = 0
 	return eachPage(ctx, cat, func(page []catalog.TombstoneRow) error {
 		page = slices.DeleteFunc(page, func(row catalog.TombstoneRow) bool { return row.Revision > old || row.Through > highest })
-		rows, err := cat.TombstonesHandle().Foldable(ctx, page)
+		rows, err := cat.Tombstones().Foldable(ctx, page)
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (f *fold) addRows(ctx context.Context, old meta.Revision, now meta.Micros) 
 // eachPage passes on all tombstones of the catalog.
 func eachPage(ctx context.Context, cat *catalog.Catalog, visit func([]catalog.TombstoneRow) error) error {
 	for after := (meta.StreamName{}); ; {
-		page, more, err := cat.TombstonesHandle().ListAll(ctx, after, kvstore.MaxPage)
+		page, more, err := cat.Tombstones().ListAll(ctx, after, kvstore.MaxPage)
 		if err != nil || len(page) == 0 {
 			return err
 		}
@@ -142,7 +142,7 @@ func (f *fold) flush(ctx context.Context, least int) error {
 	if err := PutVerified(ctx, f.opts.Store, set); err != nil {
 		return err
 	}
-	dropped, err := f.opts.Catalog.TombstonesHandle().Drop(ctx, set.String(), f.rows)
+	dropped, err := f.opts.Catalog.Tombstones().Drop(ctx, set.String(), f.rows)
 	f.dropped.Add(float64(dropped))
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func isFolded(key string) bool {
 
 // files returns the listed files and the one that the catalog names, newest first.
 func (f *fold) files(ctx context.Context) ([]tiering.TombstoneFile, error) {
-	folded, err := f.opts.Catalog.TombstonesHandle().Folded(ctx)
+	folded, err := f.opts.Catalog.Tombstones().Folded(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -99,7 +99,7 @@ func (w *world) days(n int) {
 }
 
 func (w *world) rows() []catalog.TombstoneRow {
-	rows, _, err := w.cat.TombstonesHandle().ListAll(w.Context(), meta.StreamName{}, 0)
+	rows, _, err := w.cat.Tombstones().ListAll(w.Context(), meta.StreamName{}, 0)
 	w.must(err)
 	return rows
 }
@@ -175,14 +175,14 @@ func TestRowsThatStay(t *testing.T) {
 		ctx, some := w.Context(), w.delete(20, time.Now())
 		w.delete(1, time.Now().Add(100*quietPeriod))
 		w.must(w.cat.PurgesHandle().Again(ctx, some[1:2]))
-		w.must(w.cat.PackPurgesHandle().Note(ctx, catalog.Purge{Stream: some[9].Stream, Incarnation: 1}))
+		w.must(w.cat.PackPurges().Note(ctx, catalog.Purge{Stream: some[9].Stream, Incarnation: 1}))
 		w.must(w.cat.LeftOutStreams().Add(ctx, []catalog.LeftOut{{Name: some[0].Stream, Incarnation: 1}}))
 		w.days(3)
 		w.want(4, 2)
 		// The transaction decides, in case the purge is younger than the read.
 		for _, row := range w.rows() {
 			if row.Tombstone == some[1] || row.Tombstone == some[9] {
-				_, err := w.cat.TombstonesHandle().Drop(ctx, "", []catalog.TombstoneRow{row})
+				_, err := w.cat.Tombstones().Drop(ctx, "", []catalog.TombstoneRow{row})
 				w.must(err)
 			}
 		}
@@ -195,10 +195,10 @@ func TestACreationThatIsOvertakenByADeleteAndAFoldGetsALaterIncarnation(t *testi
 		w.must(w.cat.Restore().Import(w.Context(), catalog.Export{Namespaces: []catalog.NamespaceRow{{Name: "n"}}}))
 		w.beforeCommit = func() {
 			w.delete(1, time.Now().Add(time.Second))
-			_, err := w.cat.TombstonesHandle().Drop(w.Context(), "", w.rows())
+			_, err := w.cat.Tombstones().Drop(w.Context(), "", w.rows())
 			w.must(err)
 		}
-		row, _, err := w.cat.StreamsHandle().Create(w.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "s0"}})
+		row, _, err := w.cat.Streams().Create(w.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "s0"}})
 		if err != nil || w.deleted[0].Covers(row.Incarnation) {
 			t.Errorf("the stream has incarnation %d (error %v), want one above %d", row.Incarnation, err, w.deleted[0].Through)
 		}

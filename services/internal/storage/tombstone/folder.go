@@ -107,19 +107,19 @@ func (f *Folder) begin(ctx context.Context) (last catalog.FoldStart, now meta.Mi
 	if elected, _ := f.opts.Elected(ctx); !elected {
 		return last, 0, false
 	}
-	rows, _, err := cat.TombstonesHandle().ListAll(ctx, meta.StreamName{}, busyRows)
+	rows, _, err := cat.Tombstones().ListAll(ctx, meta.StreamName{}, busyRows)
 	if err != nil || len(rows) == 0 && !f.unfinished {
 		return last, 0, false
 	}
 	var start catalog.FoldStart
-	if last, err = cat.TombstonesHandle().LastFold(ctx); err == nil {
+	if last, err = cat.Tombstones().LastFold(ctx); err == nil {
 		start.Time, err = f.opts.Now()
 	}
 	if err != nil || start.Time.Time().Sub(last.Time.Time()).Abs() < f.period(len(rows)) {
 		return last, 0, false
 	}
 	if start.Revision, err = cat.Revision(ctx); err == nil {
-		err = cat.TombstonesHandle().BeginFold(ctx, start)
+		err = cat.Tombstones().BeginFold(ctx, start)
 	}
 	return last, start.Time, err == nil && last.Time != 0
 }

@@ -16,7 +16,7 @@ func TestRowsThatStayAreReadInFewerFolds(t *testing.T) {
 		for range 2 * 21 {
 			time.Sleep(30 * time.Second)
 			w.must(w.folder.step(w.Context()))
-			fold, err := w.cat.TombstonesHandle().LastFold(w.Context())
+			fold, err := w.cat.Tombstones().LastFold(w.Context())
 			w.must(err)
 			if last != 0 && fold.Time != last {
 				folds++

@@ -21,7 +21,7 @@ const (
 // Mend replaces damaged objects and copies, and stores the catalog's tombstones that the bucket lacks. It returns
 // the folded files that are lost. It reads the suspected files and a sample, or with thorough everything.
 func Mend(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, thorough bool, suspected func(tiering.TombstoneFile) bool) ([]tiering.TombstoneFile, error) {
-	_, many, err := cat.TombstonesHandle().ListAll(ctx, meta.StreamName{}, readSingles)
+	_, many, err := cat.Tombstones().ListAll(ctx, meta.StreamName{}, readSingles)
 	if err == nil {
 		err = store.Mender().Tombstones(ctx, nil, thorough || !many)
 	}
@@ -48,7 +48,7 @@ func Mend(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, thoro
 }
 
 func mendCopies(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, read func(tiering.TombstoneFile) bool) (lostFolded []tiering.TombstoneFile, _ error) {
-	folded, err := cat.TombstonesHandle().Folded(ctx)
+	folded, err := cat.Tombstones().Folded(ctx)
 	if err != nil {
 		return nil, err
 	}

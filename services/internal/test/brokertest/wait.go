@@ -109,7 +109,7 @@ func AwaitPurges(n *nodetest.Node, limit time.Duration) {
 func AwaitSnapshots(n *nodetest.Node, limit time.Duration, count int) {
 	n.Cluster().T.Helper()
 	Await(n.Cluster().T, limit, fmt.Sprint(count, " kept snapshots and no other"), func() bool {
-		rows, err := n.Catalog.SnapshotsHandle().List(n.Cluster().T.Context())
+		rows, err := n.Catalog.Snapshots().List(n.Cluster().T.Context())
 		unfinished := func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept }
 		return err == nil && len(rows) == count && !slices.ContainsFunc(rows, unfinished)
 	})

@@ -123,7 +123,7 @@ func TestSnapshotsAreTakenDespiteDailyStops(t *testing.T) {
 		for day, want := range []int{1, 2} {
 			l.stopOvernight()
 			l.Advance(7 * time.Minute)
-			rows, err := l.Any().Catalog.SnapshotsHandle().List(l.Context())
+			rows, err := l.Any().Catalog.Snapshots().List(l.Context())
 			l.Must(err)
 			if len(rows) != want {
 				t.Fatalf("there are %d snapshots after %d minutes of running time, want %d", len(rows), 7*(day+1), want)

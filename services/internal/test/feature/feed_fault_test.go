@@ -153,7 +153,7 @@ func TestSourceHibernatesBeforeItsLeaderHearsOfAFeed(t *testing.T) {
 		w := &feedWorld{Cluster: c}
 		w.Advance(time.Second)
 		config := catalog.StreamConfig{Feed: catalog.FeedConfig{Patterns: []string{"chat/*"}}}
-		row, _, err := w.Any().Catalog.StreamsHandle().Create(w.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "all"}, Config: config})
+		row, _, err := w.Any().Catalog.Streams().Create(w.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "all"}, Config: config})
 		w.Must(err)
 		w.feed = row.Shard(0)
 		w.AwaitHibernation(w.source("a", "one"))

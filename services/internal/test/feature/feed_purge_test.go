@@ -181,7 +181,7 @@ func awaitFold(c *nodetest.Cluster, name meta.StreamName) {
 	c.T.Helper()
 	c.Within(3*time.Hour, "the tombstone leaves the catalog", func() bool {
 		c.Advance(time.Minute)
-		tombstone, err := c.Any().Catalog.TombstonesHandle().Get(c.Context(), name)
+		tombstone, err := c.Any().Catalog.Tombstones().Get(c.Context(), name)
 		return err == nil && tombstone.Through == 0
 	})
 }

@@ -120,7 +120,7 @@ func (w *feedWorld) setNamespaceRetention(age time.Duration) {
 	ns, err := w.Any().Catalog.Namespace(w.Context(), "n")
 	w.Must(err)
 	ns.Config.Defaults.RetentionAge = age
-	w.Must(errorOf(w.Any().Catalog.NamespacesHandle().Update(w.Context(), "n", ns.Config, 0)))
+	w.Must(errorOf(w.Any().Catalog.Namespaces().Update(w.Context(), "n", ns.Config, 0)))
 	w.Advance(10 * time.Second)
 }
 

@@ -28,7 +28,7 @@ func wantFence(c *nodetest.Cluster, shards uint32, token string) {
 // growInCatalog leaves a growth as a broker does that crashes before it has passed the fence on.
 func growInCatalog(c *nodetest.Cluster, id meta.ShardID, shards uint32) {
 	c.T.Helper()
-	c.Must(errorOf(c.Any().Catalog.StreamsHandle().Grow(c.Context(), catalog.GrowStream{Name: id.Stream, Shards: shards})))
+	c.Must(errorOf(c.Any().Catalog.Streams().Grow(c.Context(), catalog.GrowStream{Name: id.Stream, Shards: shards})))
 	c.Settle()
 }
 

@@ -189,7 +189,7 @@ func TestKafkasRulesWaitForUnfinishedJobs(t *testing.T) {
 		row, err := w.Any().Catalog.Stream(w.Context(), w.id.Stream)
 		w.Must(err)
 		row.Config.KafkaRules = true
-		w.Must(errorOf(w.Any().Catalog.StreamsHandle().Update(w.Context(), row.Name, row.Config, row.Revision)))
+		w.Must(errorOf(w.Any().Catalog.Streams().Update(w.Context(), row.Name, row.Config, row.Revision)))
 		w.Archive(w.id, "job")
 		wantHolder(w.Cluster, w.id, "queue workers")
 		w.drain(w.q, "job")

@@ -116,7 +116,7 @@ func (w *queueWorld) describe() *varvev1.DescribeQueueResponse {
 
 func (w *queueWorld) internalStreams() []catalog.StreamRow {
 	w.T.Helper()
-	rows, _, err := w.Any().Catalog.StreamsHandle().List(w.ctx, meta.InternalNamespace, "of/", "", 0)
+	rows, _, err := w.Any().Catalog.Streams().List(w.ctx, meta.InternalNamespace, "of/", "", 0)
 	w.ok(err)
 	return rows
 }

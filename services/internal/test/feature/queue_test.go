@@ -258,7 +258,7 @@ func TestRecreatedStreamHasNothingOfTheOldQueue(t *testing.T) {
 		w.is(jobs[3].Ack(w.ctx), sdk.ErrStaleReceipt)
 
 		// A broker that crashes within a delete leaves the dead letters to the purge.
-		_, err = down.Catalog.StreamsHandle().Delete(w.ctx, w.shard(0).Stream, 0)
+		_, err = down.Catalog.Streams().Delete(w.ctx, w.shard(0).Stream, 0)
 		w.ok(err)
 		w.Within(10*time.Minute, "the purge removes the dead letters", func() bool { return len(w.internalStreams()) == 0 })
 	})

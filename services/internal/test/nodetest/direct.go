@@ -28,11 +28,11 @@ func (n *Node) CreateWith(name string, config catalog.StreamConfig) meta.ShardID
 	stream, err := meta.ParseStreamName(name)
 	c.Must(err)
 	ctx := c.Context()
-	_, err = n.Catalog.NamespacesHandle().Create(ctx, stream.Namespace, catalog.NamespaceConfig{}, "")
+	_, err = n.Catalog.Namespaces().Create(ctx, stream.Namespace, catalog.NamespaceConfig{}, "")
 	if !errors.Is(err, meta.ErrExists) {
 		c.Must(err)
 	}
-	row, _, err := n.Catalog.StreamsHandle().Create(ctx, catalog.CreateStream{Name: stream, Shards: 1, Config: config})
+	row, _, err := n.Catalog.Streams().Create(ctx, catalog.CreateStream{Name: stream, Shards: 1, Config: config})
 	c.Must(err)
 	return row.Shard(0)
 }

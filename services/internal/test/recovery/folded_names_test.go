@@ -37,7 +37,7 @@ func folding(brokers int) nodetest.Options {
 }
 
 func hasTombstoneRows(c *nodetest.Cluster) bool {
-	rows, _, err := c.Any().Catalog.TombstonesHandle().ListAll(c.Context(), meta.StreamName{}, 1)
+	rows, _, err := c.Any().Catalog.Tombstones().ListAll(c.Context(), meta.StreamName{}, 1)
 	c.Must(err)
 	return len(rows) > 0
 }

@@ -161,7 +161,7 @@ func TestARecoveryFindsLostSnapshots(t *testing.T) {
 		recoverFromOneMember(c, old)
 		c.Start()
 		want = append(want, c.Snapshot())
-		rows, err := c.Any().Catalog.SnapshotsHandle().List(c.Context())
+		rows, err := c.Any().Catalog.Snapshots().List(c.Context())
 		c.Must(err)
 		var got []string
 		for _, row := range rows {
@@ -176,18 +176,18 @@ func TestARecoveryFindsLostSnapshots(t *testing.T) {
 func TestARecoveryKeepsASnapshotWhoseEndWasLost(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Flags: []string{"--snapshot-every=0"}}, func(t *testing.T, c *nodetest.Cluster) {
 		id := c.Snapshot()
-		rows, err := c.Any().Catalog.SnapshotsHandle().List(c.Context())
+		rows, err := c.Any().Catalog.Snapshots().List(c.Context())
 		c.Must(err)
 		stopBrokers(c)
 		cat, err := catalog.Open(c.Context(), c.KV, catalog.Options{})
 		c.Must(err)
 		taking := rows[0]
 		taking.State = catalog.SnapshotTaking
-		c.Must(cat.SnapshotsHandle().Write(c.Context(), rows[0], &taking))
+		c.Must(cat.Snapshots().Write(c.Context(), rows[0], &taking))
 		c.Must(catalog.NoteRecovered(c.Context(), c.KV))
 		c.Start()
 		c.Advance(10 * time.Minute)
-		if rows, err = cat.SnapshotsHandle().List(c.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
+		if rows, err = cat.Snapshots().List(c.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
 			t.Errorf("snapshots = %+v, %v; want %s to be kept", rows, err, id)
 		}
 	})

@@ -21,7 +21,7 @@ func TestASnapshotThatWasGivenUpGetsNoDescriptor(t *testing.T) {
 		heal := late.CutCatalog()
 		c.Eventually("another broker has removed the snapshot", func() bool {
 			c.Must(c.Nodes[0].Broker.Snapshots().Clean(c.Context()))
-			rows, err := c.Nodes[0].Catalog.SnapshotsHandle().List(c.Context())
+			rows, err := c.Nodes[0].Catalog.Snapshots().List(c.Context())
 			return err == nil && len(rows) == 0
 		})
 		heal()

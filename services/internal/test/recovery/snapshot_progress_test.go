@@ -55,7 +55,7 @@ func TestASnapshotKeepsPositionsThatItCannotRead(t *testing.T) {
 		if list, err := client.Snapshots(c.Context(), snapshot); err != nil || !list[0].GetNotAtomic() || list[0].GetMissing() > 0 {
 			t.Errorf("the snapshot is %v (error %v), want it complete and marked as not atomic", list, err)
 		}
-		rows, err := c.Any().Catalog.SnapshotsHandle().List(c.Context())
+		rows, err := c.Any().Catalog.Snapshots().List(c.Context())
 		c.Must(err)
 		store, row := c.Any().Store, rows[len(rows)-1]
 		c.Must(store.Snapshots().Hide(c.Context(), row.ID))

@@ -99,11 +99,11 @@ func TestTheLastVerifiedAtomicSnapshotStays(t *testing.T) {
 		}{{false, "[1-1]"}, {true, "[1-1 1-2]"}, {true, "[1-1 1-3]"}, {false, "[1-4]"}} {
 			_, err := c.Any().Broker.Snapshots().TakeAndWait(c.Context())
 			c.Must(err)
-			rows, err := cat.SnapshotsHandle().List(c.Context())
+			rows, err := cat.Snapshots().List(c.Context())
 			c.Must(err)
 			marked := rows[len(rows)-1]
 			marked.NotAtomic = step.notAtomic
-			c.Must(cat.SnapshotsHandle().Write(c.Context(), rows[len(rows)-1], &marked))
+			c.Must(cat.Snapshots().Write(c.Context(), rows[len(rows)-1], &marked))
 			c.Advance(70 * time.Second)
 			var got []string
 			for _, s := range listSnapshots(c) {
@@ -137,9 +137,9 @@ func TestALateDescriptorIsRemoved(t *testing.T) {
 func TestACompleteSnapshotWithoutARowStays(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		c.Snapshot()
-		rows, err := c.Any().Catalog.SnapshotsHandle().List(c.Context())
+		rows, err := c.Any().Catalog.Snapshots().List(c.Context())
 		c.Must(err)
-		c.Must(c.Any().Catalog.SnapshotsHandle().Write(c.Context(), rows[0], nil))
+		c.Must(c.Any().Catalog.Snapshots().Write(c.Context(), rows[0], nil))
 		c.Snapshot()
 		c.Advance(time.Minute)
 		_, err = c.Any().Store.Snapshots().Load(c.Context(), rows[0].ID)

@@ -257,7 +257,7 @@ func TestStatsOfAStreamThatGrowsWhileTheyAreRead(t *testing.T) {
 	nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
 		ids := c.Create("n/s", 1)
 		grow.Store(new(func() {
-			if _, err := c.Nodes[0].Catalog.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: ids[0].Stream, Shards: 4}); err != nil {
+			if _, err := c.Nodes[0].Catalog.Streams().Grow(t.Context(), catalog.GrowStream{Name: ids[0].Stream, Shards: 4}); err != nil {
 				t.Error(err)
 			}
 		}))

@@ -91,7 +91,7 @@ func (c oldCluster) startAll() (wait func()) {
 }
 
 func (c oldCluster) keptSnapshots() []catalog.SnapshotRow {
-	rows, err := c.catalog().SnapshotsHandle().List(c.Context())
+	rows, err := c.catalog().Snapshots().List(c.Context())
 	c.Must(err)
 	return slices.DeleteFunc(rows, func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept })
 }
@@ -261,7 +261,7 @@ func TestTheUpgradeSurvivesAKillAtEachStep(t *testing.T) {
 			defer c.Nodes[0].Faults.Hold(fault.Fault{Op: fault.Put, Key: "snapshots/"}).Release()
 			c.Nodes[0].Start()
 			c.Eventually("the snapshot has begun", func() bool {
-				rows, err := c.catalog().SnapshotsHandle().List(c.Context())
+				rows, err := c.catalog().Snapshots().List(c.Context())
 				return err == nil && len(rows) > 0
 			})
 			c.Kill()

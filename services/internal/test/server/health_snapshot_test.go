@@ -17,7 +17,7 @@ func TestAnInterruptedScheduledSnapshotEndsByItself(t *testing.T) {
 		c.Append(c.Create("app/log", 1)[0], "one")
 		end := n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "snapshots/", Times: -1, Delay: time.Hour})
 		c.Within(15*time.Minute, "a snapshot is being taken", func() bool {
-			rows, err := n.Catalog.SnapshotsHandle().List(c.Context())
+			rows, err := n.Catalog.Snapshots().List(c.Context())
 			return err == nil && len(rows) > 0 && rows[0].State == catalog.SnapshotTaking
 		})
 		n.Kill()

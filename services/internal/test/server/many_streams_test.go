@@ -30,7 +30,7 @@ func addUnusedStreams(c *nodetest.Cluster, namespace string, count int) {
 	c.PauseJob(job.CatalogPages) // Rows in pages would not be counted.
 	for i := range count {
 		name := meta.StreamName{Namespace: namespace, Name: fmt.Sprint("idle", i)}
-		_, _, err := c.Any().Catalog.StreamsHandle().Create(c.T.Context(), catalog.CreateStream{Name: name})
+		_, _, err := c.Any().Catalog.Streams().Create(c.T.Context(), catalog.CreateStream{Name: name})
 		c.Must(err)
 	}
 	c.Advance(5 * time.Minute)
@@ -92,9 +92,9 @@ func TestTheDiskCacheIsPrunedWithoutAListOfStreams(t *testing.T) {
 			if i == 1 {
 				c.Any().Restart(time.Second)
 			}
-			_, err := c.Any().Catalog.StreamsHandle().Delete(t.Context(), id.Stream, 0)
+			_, err := c.Any().Catalog.Streams().Delete(t.Context(), id.Stream, 0)
 			c.Must(err)
-			_, _, err = c.Any().Catalog.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: id.Stream})
+			_, _, err = c.Any().Catalog.Streams().Create(t.Context(), catalog.CreateStream{Name: id.Stream})
 			c.Must(err)
 			c.Within(21*time.Second, "the deleted stream leaves the cache, and no other", func() bool { return cached() == both/2*(1-i) })
 		}
@@ -215,7 +215,7 @@ func TestASnapshotHoldsOnePartOfTheTombstones(t *testing.T) {
 		if held := int(readAtFirstPart.Load()) - before; held > deleted*2/3 {
 			t.Errorf("%d of %d tombstones were read before the first part was stored", held, deleted)
 		}
-		rows, err := c.Any().Catalog.SnapshotsHandle().List(t.Context())
+		rows, err := c.Any().Catalog.Snapshots().List(t.Context())
 		c.Must(err)
 		snap, err := c.Any().Store.Snapshots().Load(t.Context(), rows[len(rows)-1].ID)
 		c.Must(err)
@@ -260,7 +260,7 @@ func TestALongSnapshotWakesNoShardThatHibernatedMeanwhile(t *testing.T) {
 		if asleep.State != catalog.ShardHibernating || now.Epoch != asleep.Epoch {
 			t.Errorf("the shard was %s in epoch %d during the snapshot, and is in epoch %d, want it to hibernate throughout", asleep.State, asleep.Epoch, now.Epoch)
 		}
-		rows, err := c.Any().Catalog.SnapshotsHandle().List(t.Context())
+		rows, err := c.Any().Catalog.Snapshots().List(t.Context())
 		c.Must(err)
 		if last := rows[len(rows)-1]; last.Shards != 1 || last.Missing != 0 {
 			t.Errorf("the snapshot has %d shards and misses %d, want 1 and 0", last.Shards, last.Missing)

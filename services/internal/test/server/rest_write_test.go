@@ -75,7 +75,7 @@ func TestConditionalAppends(t *testing.T) {
 
 func TestAnAppendCreatesItsStreamWhereTheNamespaceAllowsIt(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, _ *world, a *front) {
-		_, err := a.node.Catalog.NamespacesHandle().Create(t.Context(), "auto", catalog.NamespaceConfig{CreateOnAppend: true}, "")
+		_, err := a.node.Catalog.Namespaces().Create(t.Context(), "auto", catalog.NamespaceConfig{CreateOnAppend: true}, "")
 		check(t, err)
 		a.want(404, "POST s", "1", asJSON)
 		a.want(400, "POST auto/s", "{", asJSON)

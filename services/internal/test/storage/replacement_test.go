@@ -95,7 +95,7 @@ func TestT7_ALostSegmentIsRepairedFromWhatItReplaced(t *testing.T) {
 		"unpacked": func(c replacing) (meta.ShardID, []string) {
 			id := c.Create("t/s", 1)[0]
 			c.put(id, "a1", "b1")
-			_, err := c.Any().Catalog.StreamsHandle().Update(c.Context(), id.Stream, catalog.StreamConfig{Compact: true, CompactionChanged: true}, 0)
+			_, err := c.Any().Catalog.Streams().Update(c.Context(), id.Stream, catalog.StreamConfig{Compact: true, CompactionChanged: true}, 0)
 			c.Must(err)
 			c.await(id, "the records are in a segment", func(m *tiering.Manifest) bool { return len(m.Packed) == 0 })
 			return id, []string{"a1", "b1"}
@@ -215,7 +215,7 @@ func TestAPackWithADamagedDirectoryStaysWhileItsReplacementIsDamaged(t *testing.
 		id := c.Create("t/s", 1)[0]
 		c.put(id, "a1", "b1")
 		input := slices.DeleteFunc(c.Keys(""), func(key string) bool { return nodetest.KindOf(key) != "uploaded pack" })[:1]
-		_, err := c.Any().Catalog.StreamsHandle().Update(c.Context(), id.Stream, catalog.StreamConfig{Compact: true, CompactionChanged: true}, 0)
+		_, err := c.Any().Catalog.Streams().Update(c.Context(), id.Stream, catalog.StreamConfig{Compact: true, CompactionChanged: true}, 0)
 		c.Must(err)
 		c.await(id, "the records are in a segment", func(m *tiering.Manifest) bool { return len(m.Packed) == 0 })
 		c.Advance(2 * time.Minute) // The pack is discarded, and waits for the end of its grace.

@@ -213,7 +213,7 @@ func (c jobCluster) dropSlices(shards, each int) func() {
 	c.upload(ids, each)
 	old := c.Keys(pack.Prefix(1, pack.Uploaded))
 	// Of the protocols, only Kafka's can ask for this change.
-	_, err := c.Any().Catalog.StreamsHandle().Update(c.Context(), ids[0].Stream, catalog.StreamConfig{Compact: true, CompactionChanged: true}, 0)
+	_, err := c.Any().Catalog.Streams().Update(c.Context(), ids[0].Stream, catalog.StreamConfig{Compact: true, CompactionChanged: true}, 0)
 	c.Must(err)
 	c.update(compactSoon())
 	c.await("varve_compaction_removed_records_total", shards*each)

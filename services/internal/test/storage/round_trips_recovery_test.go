@@ -230,7 +230,7 @@ func prepareSnapshotCycle(c *nodetest.Cluster, fill func(), _ int) func() {
 	return func() {
 		id := c.Snapshot()
 		c.Eventually("the snapshot is listed as verified", func() bool {
-			all, _, _ := c.Any().Catalog.SnapshotsHandle().Checked(c.Context())
+			all, _, _ := c.Any().Catalog.Snapshots().Checked(c.Context())
 			return slices.ContainsFunc(all, func(s catalog.CheckedSnapshot) bool { return s.ID.Is(id) && s.Checked && s.Loss == "" })
 		})
 		c.Must(c.Any().SDK().DeleteSnapshot(c.Context(), id))

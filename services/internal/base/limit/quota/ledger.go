@@ -174,7 +174,7 @@ func (l *ledger) step(ctx context.Context, m *Measurement) error {
 		if s.internal { // Dead letters are copies of records, and outlast a trim of their stream.
 			namespace, prefix = meta.InternalNamespace, meta.InternalPrefixOf(meta.StreamName{Namespace: l.namespace})
 		}
-		rows, next, err := l.catalog.StreamsHandle().List(ctx, namespace, prefix, s.after, measuredPage)
+		rows, next, err := l.catalog.Streams().List(ctx, namespace, prefix, s.after, measuredPage)
 		if err != nil {
 			return err
 		}
