@@ -142,31 +142,3 @@ func (x Brokers) List(ctx context.Context) ([]BrokerRow, error) {
 	}
 	return rows, nil
 }
-
-// readAll reads everything below a prefix at one revision, page by page; a
-// compaction between two pages starts it over.
-func readAll(ctx context.Context, kv kvstore.KV, prefix string) ([]kvstore.KeyValue, meta.Revision, error) {
-	for {
-		items, at, err := readOnce(ctx, kv, prefix, 0)
-		if errors.Is(err, kvstore.ErrCompacted) {
-			continue
-		}
-		return items, at, err
-	}
-}
-
-func readOnce(ctx context.Context, kv kvstore.KV, prefix string, at meta.Revision) ([]kvstore.KeyValue, meta.Revision, error) {
-	var all []kvstore.KeyValue
-	r := kvstore.RangeRequest{Prefix: prefix, Limit: 1000, Revision: at}
-	for {
-		p, err := kv.Range(ctx, r)
-		if err != nil {
-			return nil, 0, err
-		}
-		all = append(all, p.Items...)
-		if !p.More {
-			return all, p.Revision, nil
-		}
-		r.Revision, r.After = p.Revision, p.Items[len(p.Items)-1].Key
-	}
-}

@@ -30,9 +30,3 @@ func (x Clock) NoteVerified(ctx context.Context, t meta.Micros) error {
 	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: keyClock, Value: encodeNumber(uint64(max(t, 1)))}}})
 	return err
 }
-
-// Any reports whether any stream exists.
-func (x Streams) Any(ctx context.Context) (bool, error) {
-	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirStreams, Limit: 1})
-	return len(p.Items) > 0, err
-}

@@ -1,9 +1,7 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -106,15 +104,6 @@ func (r StreamRow) OriginsIn(namespace string) FeedOrigins {
 	return slices.DeleteFunc(r.SourceNamespaces(), func(n string) bool { return n == namespace })
 }
 
-// Revisions returns the revisions of the oldest and the newest purge that are recorded in a namespace, or zeros.
-func (x PurgedNames) Revisions(ctx context.Context, namespace string) (first, last meta.Revision, _ error) {
-	err := x.c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv kvstore.KeyValue) {
-		first = min(cmp.Or(first, kv.Mod), kv.Mod)
-		last = max(last, kv.Mod)
-	})
-	return first, last, err
-}
-
 // copiesGone returns a function that gives the revision from which the record of a purge is needed only for earlier
 // snapshots. That function returns false while feeds need the record.
 func (x Feeds) copiesGone(ctx context.Context) (func(record kvstore.KeyValue) (meta.Revision, bool), error) {
@@ -141,45 +130,4 @@ func (x Feeds) copiesGone(ctx context.Context) (func(record kvstore.KeyValue) (m
 		}
 		return row.ClearedAt, record.Mod <= row.Cleared
 	}, nil
-}
-
-// List returns the recorded purges of a namespace, or with "" of all, and the revision of that list.
-func (x PurgedNames) List(ctx context.Context, namespace string) (purged []meta.Tombstone, at meta.Revision, _ error) {
-	dir := dirPurged
-	if namespace != "" {
-		dir += namespace + "/"
-	}
-	items, at, err := readAll(ctx, x.c.kv, dir)
-	for i := 0; i < len(items) && err == nil; i++ {
-		err = push(&purged, items[i], decodePurged)
-	}
-	return purged, at, err
-}
-
-// Watch reports the purges that are recorded after a revision. Through is 0 for one that is forgotten. It returns
-// when ctx ends or the watch breaks, after which changes may have been missed.
-func (x PurgedNames) Watch(ctx context.Context, after meta.Revision, changed func(meta.Tombstone)) error {
-	w := x.c.kv.Watch(ctx, dirPurged, after+1)
-	defer w.Close()
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case changes, ok := <-w.C():
-			if !ok {
-				return errors.Join(errors.New("the watch of purges has ended"), w.Err())
-			}
-			for _, e := range changes.Events {
-				if e.Deleted {
-					changed(meta.Tombstone{Stream: scopeOf(e.KV.Key, dirPurged)})
-					continue
-				}
-				t, err := decodePurged(e.KV)
-				if err != nil {
-					return err
-				}
-				changed(t)
-			}
-		}
-	}
 }

@@ -1,12 +1,10 @@
 package catalog
 
 import (
-	"context"
 	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -50,54 +48,4 @@ func (w CreateStream) ttlIn(ns NamespaceConfig) time.Duration {
 		return w.Config.TTL
 	}
 	return ns.DefaultTTL
-}
-
-// NoteClosed records that the caller has closed every shard of a stream, which can then gain no
-// more. It returns the stream's current row. That is not closed if the stream has gained shards
-// since seen was read. Errors: meta.ErrNotFound.
-func (x Streams) NoteClosed(ctx context.Context, seen StreamRow) (StreamRow, error) {
-	return x.setClosed(ctx, seen, true)
-}
-
-// NoteOpen undoes [Streams.NoteClosed] after a shard has lost its close. Errors: meta.ErrNotFound.
-func (x Streams) NoteOpen(ctx context.Context, seen StreamRow) error {
-	_, err := x.setClosed(ctx, seen, false)
-	return err
-}
-
-func (x Streams) setClosed(ctx context.Context, seen StreamRow, closed bool) (StreamRow, error) {
-	return change(ctx, x.c, "record the closure of stream "+seen.Name.String(), func() (StreamRow, error) {
-		row, err := x.c.Stream(ctx, seen.Name)
-		if err == nil && row.Incarnation != seen.Incarnation {
-			return StreamRow{}, errIncarnationGone(seen.Name, seen.Incarnation)
-		}
-		if err != nil || row.Config.Closed == closed || row.Shards != seen.Shards {
-			return row, err
-		}
-		read := kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
-		row.Config.Closed = closed
-		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{If: read, Then: []kvstore.Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
-		if err == nil && !r.Applied {
-			err = errRaced
-		}
-		row.Revision = r.Revision
-		return row, err
-	})
-}
-
-func errIncarnationGone(n meta.StreamName, incarnation meta.Incarnation) error {
-	return meta.Errorf(meta.ErrNotFound, "%w", meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", n, incarnation))
-}
-
-// refuseToKeep fails if new settings promise to keep the records of a stream that its namespace's default TTL deletes.
-func (x Streams) refuseToKeep(ctx context.Context, row StreamRow, next StreamConfig) error {
-	was := row.Config
-	if keeps := next.Compact && !was.Compact || next.UnlimitedAge && !was.UnlimitedAge; !keeps || was.TTL == 0 {
-		return nil
-	}
-	ns, err := x.c.Namespace(ctx, row.Name.Namespace)
-	if err != nil || ns.Config.DefaultTTL != was.TTL {
-		return err
-	}
-	return meta.Invalidf("stream %s has the default TTL of its namespace, which would delete it despite these settings: create a stream with them instead", row.Name)
 }

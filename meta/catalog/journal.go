@@ -45,20 +45,6 @@ func withPending(t kvstore.Transaction) kvstore.Transaction {
 	return kvstore.Transaction{If: t.If, Then: ops}
 }
 
-// commit is commitJournaled for a change of tokens.
-func (x Tokens) commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
-	var rows []kvstore.Op
-	for _, op := range t.Then {
-		if strings.HasPrefix(op.Key, dirTokens) {
-			rows = append(rows, pending(op))
-		}
-	}
-	if len(rows) > kvstore.MaxOps/8 { // The transaction may be too large with all of its rows twice.
-		rows = []kvstore.Op{pending(kvstore.Op{Key: keyLevel, Value: encodeNumber(uint64(x.c.Level()))})} // See needsCheckpoint.
-	}
-	return x.c.commit(ctx, kvstore.Transaction{If: t.If, Then: slices.Concat(t.Then, rows)})
-}
-
 // needsCheckpoint reports whether a pending row is the format level. Only a checkpoint records that, so a journal
 // has all rows that its level calls for.
 func needsCheckpoint(kv kvstore.KeyValue) bool { return kv.Key == dirPending+keyLevel }

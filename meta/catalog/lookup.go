@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog/paged"
@@ -64,57 +65,49 @@ func lookUpSingly[Row any](ctx context.Context, kv kvstore.KV, keys []string, de
 	return rows, nil
 }
 
-// Find returns the tombstones that the catalog has of the given names.
-func (x Tombstones) Find(ctx context.Context, names []meta.StreamName) ([]meta.Tombstone, error) {
-	return lookUp(ctx, x.c.kv, dirTombstones, names, tombstoneKey, decodeTombstone)
-}
-
-// Find returns the rows that the catalog has of the given shards.
-func (x Shards) Find(ctx context.Context, ids []meta.ShardID) ([]ShardRow, error) {
-	return lookUp(ctx, x.c.kv, dirShards, ids, shardKey, decodeShard)
-}
-
-// Find returns the notes that the catalog has of the given incarnations.
-func (x PackPurges) Find(ctx context.Context, purges []Purge) ([]PackPurge, error) {
-	return lookUp(ctx, x.c.kv, dirPackPurges, purges, packPurgeKey, decodePackPurge)
-}
-
-// Pages lists all notes, a page at a time. The pages may show different revisions. A pair with an
-// error is the last.
-func (x PackPurges) Pages(ctx context.Context) iter.Seq2[[]PackPurge, error] {
-	return func(yield func([]PackPurge, error) bool) {
-		for after := ""; ; {
-			var notes []PackPurge
-			page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirPackPurges, After: after})
-			for i := 0; i < len(page.Items) && err == nil; i++ {
-				after, err = page.Items[i].Key, push(&notes, page.Items[i], decodePackPurge)
+// eachDecoded yields the rows of a folder, and holds a page at a time. A pair with an error is the last.
+func eachDecoded[Row any](ctx context.Context, kv kvstore.KV, dir string, at meta.Revision, decode func(kvstore.KeyValue) (Row, error)) iter.Seq2[Row, error] {
+	return func(yield func(Row, error) bool) {
+		for r, more := (kvstore.RangeRequest{Prefix: dir, Limit: lookupPage, Revision: at}), true; more; {
+			page, err := kv.Range(ctx, r)
+			if err != nil {
+				yield(*new(Row), err)
+				return
 			}
-			if !yield(notes, err) || err != nil || !page.More {
+			for _, item := range page.Items {
+				row, err := decode(item)
+				if !yield(row, err) || err != nil {
+					return
+				}
+				r.After = item.Key
+			}
+			more = page.More
+		}
+	}
+}
+
+// flat yields the rows below dir whose keys have no escaped slash. Each page is read at the present.
+func flat[T any](ctx context.Context, kv kvstore.KV, dir string, decode func(kvstore.KeyValue) (T, error)) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for r := (kvstore.RangeRequest{Prefix: dir, Limit: 2000}); ; {
+			p, err := kv.Range(ctx, r)
+			if err != nil {
+				yield(*new(T), err)
+				return
+			}
+			for _, item := range p.Items {
+				if first, _, nested := strings.Cut(item.Key, "~"); nested {
+					r.After = first + "~\x7f" // This is after all names with the same first part.
+					continue
+				}
+				r.After = item.Key
+				if row, err := decode(item); !yield(row, err) || err != nil {
+					return
+				}
+			}
+			if !p.More {
 				return
 			}
 		}
 	}
-}
-
-// Add is [PackPurges.Note] for distinct incarnations that probably have no notes.
-func (x PackPurges) Add(ctx context.Context, purges []Purge) error {
-	for some := range slices.Chunk(purges, kvstore.MaxOps/8) {
-		var t kvstore.Transaction
-		for _, p := range some {
-			key := packPurgeKey(p)
-			t.If = append(t.If, kvstore.Unchanged(key, 0, nil)...)
-			t.Then = append(t.Then, kvstore.Op{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})})
-		}
-		if slices.ContainsFunc(some, func(p Purge) bool { return p.Whole }) {
-			t.Then = append(t.Then, requestPackRound())
-		}
-		r, err := x.c.commit(ctx, t)
-		for i := 0; i < len(some) && err == nil && !r.Applied; i++ {
-			err = x.Note(ctx, some[i])
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -161,17 +161,3 @@ func (x Namespaces) List(ctx context.Context, prefix, after string, limit int) (
 	}
 	return rows, next, nil
 }
-
-// list reads one page below dir.
-func (c *Catalog) list(ctx context.Context, dir, prefix, after string, limit int) ([]kvstore.KeyValue, bool, error) {
-	const usual = 1000
-	if limit <= 0 || limit > kvstore.MaxPage {
-		limit = usual
-	}
-	r := kvstore.RangeRequest{Prefix: dir + prefix, Limit: limit}
-	if after != "" {
-		r.After = dir + after
-	}
-	p, err := c.kv.Range(ctx, r)
-	return p.Items, p.More, err
-}

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"strings"
 
@@ -123,4 +124,49 @@ func (x PackPurges) makeWhole(ctx context.Context, n meta.StreamName) error {
 		}
 	}
 	return err
+}
+
+// Find returns the notes that the catalog has of the given incarnations.
+func (x PackPurges) Find(ctx context.Context, purges []Purge) ([]PackPurge, error) {
+	return lookUp(ctx, x.c.kv, dirPackPurges, purges, packPurgeKey, decodePackPurge)
+}
+
+// Pages lists all notes, a page at a time. The pages may show different revisions. A pair with an
+// error is the last.
+func (x PackPurges) Pages(ctx context.Context) iter.Seq2[[]PackPurge, error] {
+	return func(yield func([]PackPurge, error) bool) {
+		for after := ""; ; {
+			var notes []PackPurge
+			page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirPackPurges, After: after})
+			for i := 0; i < len(page.Items) && err == nil; i++ {
+				after, err = page.Items[i].Key, push(&notes, page.Items[i], decodePackPurge)
+			}
+			if !yield(notes, err) || err != nil || !page.More {
+				return
+			}
+		}
+	}
+}
+
+// Add is [PackPurges.Note] for distinct incarnations that probably have no notes.
+func (x PackPurges) Add(ctx context.Context, purges []Purge) error {
+	for some := range slices.Chunk(purges, kvstore.MaxOps/8) {
+		var t kvstore.Transaction
+		for _, p := range some {
+			key := packPurgeKey(p)
+			t.If = append(t.If, kvstore.Unchanged(key, 0, nil)...)
+			t.Then = append(t.Then, kvstore.Op{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})})
+		}
+		if slices.ContainsFunc(some, func(p Purge) bool { return p.Whole }) {
+			t.Then = append(t.Then, requestPackRound())
+		}
+		r, err := x.c.commit(ctx, t)
+		for i := 0; i < len(some) && err == nil && !r.Applied; i++ {
+			err = x.Note(ctx, some[i])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -174,3 +174,31 @@ func (x Purges) State(ctx context.Context, n meta.StreamName, i meta.Incarnation
 	notes, err := x.c.PackPurges().withPrefix(ctx, n.Escaped()+"/"+meta.Hex(i))
 	return open, whole || slices.ContainsFunc(notes, func(p PackPurge) bool { return p.Whole }), err
 }
+
+// Again has deleted incarnations looked for in the bucket, after a restore: what was
+// noted of them went with the catalog of before. It can be repeated.
+func (x Purges) Again(ctx context.Context, deleted []meta.Tombstone) error {
+	return x.Import(ctx, deleted, nil)
+}
+
+// Import is [Purges.Again] that also takes over which incarnations were purged.
+func (x Purges) Import(ctx context.Context, deleted, purged []meta.Tombstone) error {
+	var rows []importGroup
+	through := map[meta.StreamName]meta.Incarnation{}
+	for _, t := range purged {
+		through[t.Stream] = t.Through
+		rows = append(rows, importGroup{ops: []kvstore.Op{putRow(dirPurged+t.Stream.Escaped(), t.Through)}})
+	}
+	for _, t := range deleted {
+		rows = append(rows, importGroup{ops: []kvstore.Op{openPurge(Purge{t.Stream, t.Through, t.Through <= through[t.Stream]})}})
+	}
+	return x.c.Restore().importAll(ctx, rows)
+}
+
+func openPurge(p Purge) kvstore.Op {
+	value := uint64(Level)
+	if p.Whole {
+		value = purgeWhole
+	}
+	return kvstore.Op{Key: purgeKey(p.Stream, p.Incarnation), Value: encodeNumber(value)}
+}

@@ -160,3 +160,20 @@ func (x Quotas) Await(ctx context.Context, after meta.Revision) error {
 		}
 	}
 }
+
+// RecentUsage counts what a namespace has, and reads at most 10,000 rows of each kind. For a larger namespace it returns the
+// result of the last count in the background, and a [*meta.Throttled] until there is one.
+func (x Quotas) RecentUsage(ctx context.Context, namespace string) (Usage, error) {
+	last := x.c.creations.recounts.get(namespace)
+	if !last.running && max(last.usage.Names, last.usage.Shards) <= inlineRows {
+		u, err := rowCounter{kv: x.c.kv, inline: true}.countAll(ctx, namespace)
+		if !errors.Is(err, errManyRows) {
+			return u, err
+		}
+	}
+	last = x.c.rowCounts().startRecount(namespace, recount.stale)
+	if !last.known {
+		return Usage{}, errCounting(namespace)
+	}
+	return last.usage, nil
+}

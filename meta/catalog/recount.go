@@ -275,23 +275,6 @@ func (x rowCounts) confirm(namespace string, l countedLimit, count uint64) error
 	return nil
 }
 
-// RecentUsage counts what a namespace has, and reads at most 10,000 rows of each kind. For a larger namespace it returns the
-// result of the last count in the background, and a [*meta.Throttled] until there is one.
-func (x Quotas) RecentUsage(ctx context.Context, namespace string) (Usage, error) {
-	last := x.c.creations.recounts.get(namespace)
-	if !last.running && max(last.usage.Names, last.usage.Shards) <= inlineRows {
-		u, err := rowCounter{kv: x.c.kv, inline: true}.countAll(ctx, namespace)
-		if !errors.Is(err, errManyRows) {
-			return u, err
-		}
-	}
-	last = x.c.rowCounts().startRecount(namespace, recount.stale)
-	if !last.known {
-		return Usage{}, errCounting(namespace)
-	}
-	return last.usage, nil
-}
-
 // release returns the part of a delete that lowers the large counts that are close to their limits, so that the
 // freed place can be used before the next recount. It is always safe to leave that part out.
 func (x rowCounts) release(ctx context.Context, row StreamRow) (t kvstore.Transaction, _ error) {

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"strconv"
 
 	"github.com/varve-io/varve/meta"
@@ -36,22 +35,4 @@ func (r RecoveredOffsets) Of(shard uint32) meta.Offset {
 		return 0
 	}
 	return r[shard]
-}
-
-// markRecovered sets [StreamConfig.Recovered] of an adopted stream that a feed copies.
-func (x Feeds) markRecovered(ctx context.Context, s StreamShards) (StreamShards, error) {
-	row := &s.Stream
-	if row.Config.IsFeed() {
-		return s, nil
-	}
-	if copied, err := x.anyCopies(ctx, row.Name); !copied {
-		return s, err
-	}
-	next := make([]meta.Offset, row.Shards)
-	for _, shard := range s.Shards {
-		next[shard.ID.Shard] = shard.Base.Next
-	}
-	row.Config.Recovered = next
-	row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
-	return s, nil
 }

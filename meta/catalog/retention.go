@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
@@ -78,4 +79,32 @@ func (x Retentions) ExpireAt(ctx context.Context, row ShardRow, at meta.Micros) 
 		return nil
 	}
 	return err
+}
+
+// Expired lists up to limit hibernating shards that have records to remove by now, those that have waited longest first.
+// After is "" for the first page, and then the next of the previous call. That is "" once the list has ended.
+func (x Retentions) Expired(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
+	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirExpiries, After: after, Limit: limit})
+	if err != nil {
+		return nil, "", err
+	}
+	for _, kv := range p.Items {
+		at, shard, _ := strings.Cut(strings.TrimPrefix(kv.Key, dirExpiries), "/")
+		t, err := meta.ParseHex[uint64](at)
+		if err != nil {
+			return nil, "", corrupt(kv, err)
+		}
+		if meta.Micros(t) > now {
+			return due, "", nil
+		}
+		id, err := parseShardKey(shard)
+		if err != nil {
+			return nil, "", corrupt(kv, err)
+		}
+		due = append(due, id)
+	}
+	if limit > 0 && len(due) == limit {
+		next = p.Items[limit-1].Key
+	}
+	return due, next, nil
 }

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"crypto/rand"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
@@ -85,37 +84,4 @@ func (x Setbacks) FinishRecovery(ctx context.Context) error {
 		t.Then = append(t.Then, putRow(keyJournalHead, JournalHead{Revision: now}))
 		return t, err
 	})
-}
-
-// Stop replaces a row that has lost changes with [ShardRow.Stopped]. Errors are as in [Shards.Grant].
-func (x Shards) Stop(ctx context.Context, row ShardRow, self meta.Member, lineage meta.Lineage, epoch meta.Epoch) error {
-	_, err := x.write(ctx, row, row.Stopped(self, lineage, epoch), false)
-	return err
-}
-
-// Stopped returns the row of a shard that is offline until it is abandoned. It has at least the given lineage
-// and epoch, and members without a quorum: all but self get storage ids that no directory has, and so does
-// self if it is the only one.
-func (s ShardRow) Stopped(self meta.Member, lineage meta.Lineage, epoch meta.Epoch) ShardRow {
-	next := s
-	next.State = ShardServed
-	next.Lineage = max(s.Lineage, lineage)
-	next.Epoch = max(s.Epoch, epoch, 1)
-	next.Committed = max(s.Committed, s.End)
-	next.End = 0
-	next.NextExpiry = 0
-	next.Boot = 0
-
-	members := sorted(s.Members)
-	if _, member := s.Member(self.Broker); !member {
-		members = sorted(append(members[:min(len(members), MaxMembers-1)], meta.Member{Broker: self.Broker}))
-	}
-	for i, m := range members {
-		if m != self || len(members) == 1 {
-			_, _ = rand.Read(members[i].Storage[:]) // It never fails.
-		}
-	}
-	next.Members = members
-	next.Leader, _ = next.Member(self.Broker)
-	return next
 }

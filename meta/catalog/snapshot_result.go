@@ -100,3 +100,25 @@ func (x Snapshots) NoteChecked(ctx context.Context, row SnapshotRow, loss string
 	})
 	return r.Applied, err
 }
+
+// Verified is the result of the cluster's checks that its snapshots can be restored.
+type Verified struct {
+	// Snapshot is the newest one that passed, and Created is when it was taken. Both may be zero.
+	Snapshot meta.SnapshotID `json:"snapshot"`
+	Created  meta.Micros     `json:"created"`
+	// Checked is the one that was checked last, and Failure says why it did not pass.
+	Checked meta.SnapshotID `json:"checked"`
+	Failure string          `json:"failure,omitempty"`
+}
+
+// Verified returns the last argument of [Snapshots.SetVerified].
+func (x Snapshots) Verified(ctx context.Context) (Verified, error) {
+	v, _, err := getRow[Verified](ctx, x.c, keyVerified)
+	return v, err
+}
+
+// SetVerified records the result of a check.
+func (x Snapshots) SetVerified(ctx context.Context, v Verified) error {
+	v.Failure = storedText(v.Failure)
+	return x.c.write(ctx, putRow(keyVerified, v))
+}

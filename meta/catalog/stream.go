@@ -240,26 +240,6 @@ func (x Streams) incarnation(clock meta.Micros, now meta.Revision, dead, floor m
 	return max(meta.Incarnation(max(clock, 1)), dead+1, floor)
 }
 
-// read reads a name's tombstone; without one, Through and the revision it
-// stands at are 0.
-func (x Tombstones) read(ctx context.Context, n meta.StreamName) (t meta.Tombstone, mod, now meta.Revision, err error) {
-	kv, found, now, err := x.c.kv.Get(ctx, tombstoneKey(n))
-	if err != nil || !found {
-		return meta.Tombstone{Stream: n}, 0, now, err
-	}
-	t, err = decodeTombstone(kv)
-	return t, kv.Mod, now, err
-}
-
-// Get reads a name's tombstone; Through is 0 when nothing was ever deleted, or when it has been folded.
-func (x Tombstones) Get(ctx context.Context, n meta.StreamName) (meta.Tombstone, error) {
-	if err := n.Validate(); err != nil {
-		return meta.Tombstone{}, err
-	}
-	t, _, _, err := x.read(ctx, n)
-	return t, err
-}
-
 // Stream reads the stream that has the name now. Errors: meta.ErrNotFound, or
 // meta.ErrDeleted (which is also a NotFound) when the name had one before.
 func (c *Catalog) Stream(ctx context.Context, n meta.StreamName) (StreamRow, error) {
@@ -295,84 +275,26 @@ func (c *Catalog) StreamWithNamespace(ctx context.Context, n meta.StreamName) (S
 	return row, ns, err
 }
 
-// Update replaces a stream's settings. at is the revision the caller read;
-// 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict, meta.ErrInvalid.
-func (x Streams) Update(ctx context.Context, n meta.StreamName, cfg StreamConfig, at meta.Revision) (StreamRow, error) {
-	if err := cfg.Validate(); err != nil {
-		return StreamRow{}, err
-	}
-	return update(ctx, x.c, "update stream "+n.String(), func() (StreamRow, error) {
-		row, err := x.c.Stream(ctx, n)
-		cfg := cfg.keepHTTPSettings(row.Config)
-		mayChange := cfg.CompactionChanged && !row.Config.Table
-		cfg.KeysMoved = row.Config.KeysMoved && cfg.Compact
-		cfg.CompactionChanged = cfg.CompactionChanged || row.Config.CompactionChanged
-		cfg.Feed = row.Config.Feed
-		cfg.Recovered = row.Config.Recovered
-		cfg.Migration = row.Config.Migration
-		cfg.UnfencedFrom = row.Config.UnfencedFrom
-		cfg.Growths = row.Config.Growths
-		cfg.Ancestors = row.Config.Ancestors
-		if err == nil {
-			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())
-		}
-		if err == nil {
-			cfg.TimestampChanges = x.timestampChangesAfter(row.Config, cfg)
-		}
-		if err != nil || row.Config.Equal(cfg) {
-			return row, err
-		}
-		if row.Config.Compact != cfg.Compact && !mayChange {
-			return row, meta.Invalidf("compaction cannot be turned on or off for stream %s: create another stream and copy the records", n)
-		}
-		if err := x.refuseToKeep(ctx, row, cfg); err != nil {
-			return row, err
-		}
-		if at != 0 && row.Revision != at {
-			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by another request: read it again", n)
-		}
-		read := kvstore.Unchanged(streamKey(n), row.Revision, EncodeStream(row))
-		noted := noteRetention(n.Escaped(), row.Config, cfg)
-		row.Config = cfg
-		row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
-		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{
-			If:   read,
-			Then: append(noted, kvstore.Op{Key: streamKey(n), Value: EncodeStream(row)}),
-		})
-		if err == nil && !r.Applied {
-			err = errRaced
-		}
-		row.Revision = r.Revision
-		return row, err
-	})
-}
-
-// List lists a namespace's streams whose names begin with prefix, in the byte
-// order of their escaped names ('/' as '~'), from the first one after `after`, at
-// most limit (0 means 1,000). next is the cursor of the following page, "" at the end.
-func (x Streams) List(ctx context.Context, namespace, prefix, after string, limit int) (rows []StreamRow, next string, err error) {
-	if err := validateAnyNamespace(namespace); err != nil {
-		return nil, "", err
-	}
-	dir := dirStreams + namespace + "/"
-	items, more, err := x.c.list(ctx, dir, escape(prefix), escape(after), limit)
-	if err != nil {
-		return nil, "", err
-	}
-	for _, kv := range items {
-		row, err := decodeStream(kv)
-		if err != nil {
-			return nil, "", err
-		}
-		rows = append(rows, row)
-	}
-	if more {
-		next = rows[len(rows)-1].Name.Name
-	}
-	return rows, next, nil
-}
-
 func escape(name string) string { return strings.ReplaceAll(name, "/", "~") }
 
 func isNotFound(err error) bool { return errors.Is(err, meta.ErrNotFound) }
 func isUnknown(err error) bool  { return errors.Is(err, meta.ErrUnknown) }
+
+// ExplainAbsent turns the error for an absent stream into a meta.ErrDeleted if the caller has named an incarnation
+// whose tombstone may have been folded. That is an answer for clients, and no proof on which data may be destroyed.
+func (x Streams) ExplainAbsent(ctx context.Context, n meta.StreamName, named meta.Incarnation, absent error) error {
+	if named == 0 || !isNotFound(absent) || errors.Is(absent, meta.ErrDeleted) {
+		return absent
+	}
+	switch floor, _, err := x.c.Tombstones().foldedFloor(ctx); {
+	case err != nil:
+		return err
+	case named < floor:
+		return errIncarnationGone(n, named)
+	}
+	return absent
+}
+
+func errIncarnationGone(n meta.StreamName, incarnation meta.Incarnation) error {
+	return meta.Errorf(meta.ErrNotFound, "%w", meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", n, incarnation))
+}

@@ -13,9 +13,6 @@ import (
 // branches, and go into the journal and into snapshots.
 const historyLevel uint16 = 4
 
-// keyRewoundBy holds the argument of [Restore.NoteRewoundBy].
-const keyRewoundBy = dirRecovery + "rewound-by"
-
 // Timelines says how much of its earlier lineages each shard continues.
 type Timelines struct{ c *Catalog }
 
@@ -130,12 +127,6 @@ func (x Timelines) Pending(ctx context.Context, row ShardRow) (bool, error) {
 	return found, err
 }
 
-// NoteRewoundBy records the latest generation whose restore may not have continued the cluster before it, as after a
-// return to a snapshot.
-func (x Restore) NoteRewoundBy(ctx context.Context, generation uint32) error {
-	return x.c.write(ctx, putRow(keyRewoundBy, generation))
-}
-
 // timeline returns the timeline of the walk's next shard. It reads cuts/ beside shards/, which has the same order.
 func (w *streamWalk) timeline(ctx context.Context, row ShardRow) (_ ShardTimeline, err error) {
 	key := cutsKey(row.ID)
@@ -156,3 +147,23 @@ func (w *streamWalk) timeline(ctx context.Context, row ShardRow) (_ ShardTimelin
 	}
 	return ShardTimeline{row.ID, row.timeline(stored.Timeline)}, err
 }
+
+// dirCuts holds one key for each shard that has left a lineage behind. It is written only
+// together with the shard's row. A release that does not know the key never reads it, and
+// if such a release changes the lineage, the key names an earlier one and is ignored.
+const dirCuts = "cuts/"
+
+// maxCuts is how many earlier lineages of a shard are remembered.
+const maxCuts = 64
+
+func cutsKey(id meta.ShardID) string { return dirCuts + id.Key() }
+
+type cutsWire struct {
+	Level   uint16       `json:"level"`
+	Lineage meta.Lineage `json:"lineage"` // the cuts hold only while the row is of this lineage
+	Cuts    []meta.Fork  `json:"cuts"`
+}
+
+// inherits reports whether the row's base is a manifest of an earlier lineage, as it is after
+// a restore. The two lineages then share the records of that manifest.
+func (s ShardRow) inherits() bool { return !s.Base.IsZero() && s.Base.Lineage < s.Lineage }

@@ -81,11 +81,3 @@ func (t TimestampTypes) Periods() []TimestampPeriod {
 	}
 	return slices.Compact(periods) // Two changes may have the same time.
 }
-
-// timestampChangesAfter returns the changes of a stream once its settings are next.
-func (x Streams) timestampChangesAfter(old, next StreamConfig) TimestampChanges {
-	if old.TimestampTypes().AppendTime == next.TimestampTypes().AppendTime {
-		return old.TimestampChanges
-	}
-	return old.TimestampChanges.With(meta.MicrosOf(x.c.opt.Now()) + 1)
-}

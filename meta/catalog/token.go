@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
@@ -61,4 +63,18 @@ func (x Tokens) List(ctx context.Context) ([]TokenRow, error) {
 		}
 	}
 	return rows, err
+}
+
+// commit is commitJournaled for a change of tokens.
+func (x Tokens) commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+	var rows []kvstore.Op
+	for _, op := range t.Then {
+		if strings.HasPrefix(op.Key, dirTokens) {
+			rows = append(rows, pending(op))
+		}
+	}
+	if len(rows) > kvstore.MaxOps/8 { // The transaction may be too large with all of its rows twice.
+		rows = []kvstore.Op{pending(kvstore.Op{Key: keyLevel, Value: encodeNumber(uint64(x.c.Level()))})} // See needsCheckpoint.
+	}
+	return x.c.commit(ctx, kvstore.Transaction{If: t.If, Then: slices.Concat(t.Then, rows)})
 }

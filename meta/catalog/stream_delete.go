@@ -183,26 +183,3 @@ func (x Streams) deletePostponedCuts(ctx context.Context, n meta.StreamName, rep
 		_, _ = x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: prefix, Delete: true, Prefix: true}}})
 	}
 }
-
-// List returns the tombstones of a namespace's names that begin with a prefix and follow the name after, at most
-// limit (0 means 1,000). Next is the cursor of the following page.
-func (x Tombstones) List(ctx context.Context, namespace, prefix, after string, limit int) (rows []meta.Tombstone, next string, err error) {
-	if err := meta.ValidateNamespace(namespace); err != nil {
-		return nil, "", err
-	}
-	items, more, err := x.c.list(ctx, dirTombstones+namespace+"/", escape(prefix), escape(after), limit)
-	if err != nil {
-		return nil, "", err
-	}
-	for _, kv := range items {
-		t, err := decodeTombstone(kv)
-		if err != nil {
-			return nil, "", err
-		}
-		rows = append(rows, t)
-	}
-	if more {
-		next = rows[len(rows)-1].Stream.Name
-	}
-	return rows, next, nil
-}

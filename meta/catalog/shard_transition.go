@@ -2,69 +2,12 @@ package catalog
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
 )
-
-// Shard reads a shard's row; meta.ErrNotFound, or meta.ErrDeleted (a NotFound
-// too) when a tombstone covers its incarnation. See also [Streams.ExplainAbsent].
-func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) {
-	kv, found, _, err := c.kv.Get(ctx, shardKey(id))
-	if err != nil {
-		return ShardRow{}, err
-	}
-	if found {
-		return decodeShard(kv)
-	}
-	t, _, _, err := c.Tombstones().read(ctx, id.Stream)
-	if err != nil {
-		return ShardRow{}, err
-	}
-	if t.Covers(id.Incarnation) {
-		gone := meta.Errorf(meta.ErrDeleted, "stream %s, incarnation %s, was deleted", id.Stream, meta.Hex(id.Incarnation))
-		return ShardRow{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
-	}
-	return ShardRow{}, c.Shards().explainAbsent(ctx, id)
-}
-
-// Of reads the rows of all shards of one creation of a stream.
-func (x Shards) Of(ctx context.Context, s StreamRow) ([]ShardRow, error) {
-	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: incarnationDir(s)})
-	if err != nil {
-		return nil, err
-	}
-	return decodeShards(p.Items)
-}
-
-func decodeShards(items []kvstore.KeyValue) ([]ShardRow, error) {
-	rows := make([]ShardRow, 0, len(items))
-	for _, kv := range items {
-		s, err := decodeShard(kv)
-		if err != nil {
-			return nil, err
-		}
-		rows = append(rows, s)
-	}
-	return rows, nil
-}
-
-// List lists the rows of every shard, in key order, for the controller.
-// after is the last shard of the page before (nil for the first); at is its
-// revision, 0 for the present: pages of one listing show one moment.
-func (x Shards) List(ctx context.Context, after *meta.ShardID, at meta.Revision, limit int) (rows []ShardRow, seen meta.Revision, more bool, err error) {
-	r := kvstore.RangeRequest{Prefix: dirShards, Limit: limit, Revision: at}
-	if after != nil {
-		r.After = shardKey(*after)
-	}
-	p, err := x.c.kv.Range(ctx, r)
-	if err != nil {
-		return nil, 0, false, err
-	}
-	rows, err = decodeShards(p.Items)
-	return rows, p.Revision, p.More, err
-}
 
 // Granted is the row that grants the next epoch of a shard. form is the replica
 // set of a shard that has none (just created, or hibernating); for a served one it
@@ -280,4 +223,37 @@ func (x Shards) NoteCommitted(ctx context.Context, row ShardRow, lsn meta.LSN) (
 	next := row
 	next.Committed = lsn
 	return x.write(ctx, row, next, false)
+}
+
+// Stop replaces a row that has lost changes with [ShardRow.Stopped]. Errors are as in [Shards.Grant].
+func (x Shards) Stop(ctx context.Context, row ShardRow, self meta.Member, lineage meta.Lineage, epoch meta.Epoch) error {
+	_, err := x.write(ctx, row, row.Stopped(self, lineage, epoch), false)
+	return err
+}
+
+// Stopped returns the row of a shard that is offline until it is abandoned. It has at least the given lineage
+// and epoch, and members without a quorum: all but self get storage ids that no directory has, and so does
+// self if it is the only one.
+func (s ShardRow) Stopped(self meta.Member, lineage meta.Lineage, epoch meta.Epoch) ShardRow {
+	next := s
+	next.State = ShardServed
+	next.Lineage = max(s.Lineage, lineage)
+	next.Epoch = max(s.Epoch, epoch, 1)
+	next.Committed = max(s.Committed, s.End)
+	next.End = 0
+	next.NextExpiry = 0
+	next.Boot = 0
+
+	members := sorted(s.Members)
+	if _, member := s.Member(self.Broker); !member {
+		members = sorted(append(members[:min(len(members), MaxMembers-1)], meta.Member{Broker: self.Broker}))
+	}
+	for i, m := range members {
+		if m != self || len(members) == 1 {
+			_, _ = rand.Read(members[i].Storage[:]) // It never fails.
+		}
+	}
+	next.Members = members
+	next.Leader, _ = next.Member(self.Broker)
+	return next
 }

@@ -79,12 +79,6 @@ func (x Restore) Import(ctx context.Context, e Export) error {
 
 func needsSafeDefaults(s StreamRow) bool { return s.Config.level() >= safeDefaultsLevel }
 
-// Again has deleted incarnations looked for in the bucket, after a restore: what was
-// noted of them went with the catalog of before. It can be repeated.
-func (x Purges) Again(ctx context.Context, deleted []meta.Tombstone) error {
-	return x.Import(ctx, deleted, nil)
-}
-
 // importGroup is rows that are written together or not at all.
 type importGroup struct {
 	ops []kvstore.Op
@@ -158,35 +152,6 @@ func (x Restore) importGroup(ctx context.Context, ops []kvstore.Op) error {
 			}
 		}
 		return struct{}{}, nil
-	})
-	return err
-}
-
-// Raise makes a tombstone reach at least as far as t. Lower changes
-// nothing; one that would cover the stream that has the name is a meta.ErrExists.
-func (x Tombstones) Raise(ctx context.Context, t meta.Tombstone) error {
-	_, err := change(ctx, x.c, "raise the tombstone of "+t.Stream.String(), func() (struct{}, error) {
-		old, mod, _, err := x.read(ctx, t.Stream)
-		if err != nil || old.Through >= t.Through {
-			return struct{}{}, err
-		}
-		now, err := x.c.Stream(ctx, t.Stream)
-		switch {
-		case err != nil && !isNotFound(err):
-			return struct{}{}, err
-		case err == nil && t.Covers(now.Incarnation):
-			return struct{}{}, meta.Errorf(meta.ErrExists, "stream %s, incarnation %s, still exists: delete it instead", t.Stream, meta.Hex(now.Incarnation))
-		}
-		r, err := x.c.commit(ctx, kvstore.Transaction{
-			If: append(
-				kvstore.Unchanged(tombstoneKey(t.Stream), mod, encodeTombstone(old)),
-				kvstore.Unchanged(streamKey(t.Stream), now.Revision, EncodeStream(now))...),
-			Then: []kvstore.Op{{Key: tombstoneKey(t.Stream), Value: encodeTombstone(t)}},
-		})
-		if err == nil && !r.Applied {
-			err = errRaced
-		}
-		return struct{}{}, err
 	})
 	return err
 }

@@ -67,17 +67,3 @@ func (x BucketClaim) NoteWritten(ctx context.Context, location string) error {
 	_, err := x.c.putOnce(ctx, keyClaimed, location)
 	return err
 }
-
-// putOnce writes a key unless it exists, and returns its value.
-func (c *Catalog) putOnce(ctx context.Context, key, value string) (string, error) {
-	return change(ctx, c, "write "+key, func() (string, error) {
-		r, err := c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(key, 0, nil), Then: []kvstore.Op{{Key: key, Value: []byte(value)}}})
-		if err != nil || r.Applied {
-			return value, err
-		}
-		if kv, found := r.Found[key]; found {
-			return string(kv.Value), nil
-		}
-		return "", errRaced
-	})
-}

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -16,26 +15,6 @@ const (
 	keyFoldedFile  = dirRecovery + "folded-file"
 	keyLastFold    = "last-fold"
 )
-
-// TombstoneRow is a tombstone as it is stored.
-type TombstoneRow struct {
-	meta.Tombstone
-	Revision meta.Revision // Of the last write.
-}
-
-// ListAll lists up to limit tombstones of all namespaces, after a name, which may be zero.
-func (x Tombstones) ListAll(ctx context.Context, after meta.StreamName, limit int) (rows []TombstoneRow, more bool, err error) {
-	from := ""
-	if after != (meta.StreamName{}) {
-		from = after.Escaped()
-	}
-	items, more, err := x.c.list(ctx, dirTombstones, "", from, limit)
-	for i := 0; i < len(items) && err == nil; i++ {
-		rows = append(rows, TombstoneRow{Revision: items[i].Mod})
-		rows[i].Tombstone, err = decodeTombstone(items[i])
-	}
-	return rows, more, err
-}
 
 // FoldStart says when a fold began.
 type FoldStart struct {
@@ -96,36 +75,6 @@ func (f Folded) above(was Folded) (ops []kvstore.Op) {
 		ops = append(ops, putRow(keyFoldedFloor, f.Floor))
 	}
 	return ops
-}
-
-// ExplainAbsent turns the error for an absent stream into a meta.ErrDeleted if the caller has named an incarnation
-// whose tombstone may have been folded. That is an answer for clients, and no proof on which data may be destroyed.
-func (x Streams) ExplainAbsent(ctx context.Context, n meta.StreamName, named meta.Incarnation, absent error) error {
-	if named == 0 || !isNotFound(absent) || errors.Is(absent, meta.ErrDeleted) {
-		return absent
-	}
-	switch floor, _, err := x.c.Tombstones().foldedFloor(ctx); {
-	case err != nil:
-		return err
-	case named < floor:
-		return errIncarnationGone(n, named)
-	}
-	return absent
-}
-
-func (x Shards) explainAbsent(ctx context.Context, id meta.ShardID) error {
-	absent := meta.Errorf(meta.ErrNotFound, "shard %s does not exist", id)
-	explained := x.c.Streams().ExplainAbsent(ctx, id.Stream, id.Incarnation, absent)
-	if !errors.Is(explained, meta.ErrDeleted) {
-		return explained
-	}
-	switch row, err := x.c.Stream(ctx, id.Stream); {
-	case err == nil && row.Incarnation == id.Incarnation: // The stream has fewer shards.
-		return absent
-	case err != nil && !isNotFound(err):
-		return err
-	}
-	return explained
 }
 
 // Foldable returns the rows of a page whose names have no purge in any stage and no left-out stream.

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
@@ -10,6 +11,9 @@ import (
 
 // dirUndeleted has the row of each stream that was undeleted from one with another name, as it was at its creation.
 const dirUndeleted = "undeleted/"
+
+// keyQueuesPaused has the time of the last undelete that paused a queue.
+const keyQueuesPaused = "queues-paused"
 
 // Undeletes keeps what must be found again after an undelete: the copies under other names, and the paused queues.
 type Undeletes struct{ c *Catalog }
@@ -49,4 +53,21 @@ func (x Undeletes) Copies(ctx context.Context, originals []meta.StreamName) ([]m
 		}
 	}
 	return copies, nil
+}
+
+// NotePausedQueues records that an undelete has paused queues, so that the status looks for them.
+func (x Undeletes) NotePausedQueues(ctx context.Context) error {
+	now := meta.MicrosOf(x.c.opt.Now())
+	_, err := x.c.kv.Commit(ctx, kvstore.Transaction{Essential: true, Then: []kvstore.Op{{Key: keyQueuesPaused, Value: encodeNumber(uint64(now))}}})
+	return err
+}
+
+// QueuesPausedAt returns the time of the last [Undeletes.NotePausedQueues]. It is zero if there was none.
+func (x Undeletes) QueuesPausedAt(ctx context.Context) (time.Time, error) {
+	kv, found, _, err := x.c.kv.Get(ctx, keyQueuesPaused)
+	if err != nil || !found {
+		return time.Time{}, err
+	}
+	micros, err := decodeNumber(kv)
+	return meta.Micros(micros).Time(), err
 }

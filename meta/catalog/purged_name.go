@@ -1,7 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"iter"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -54,28 +57,6 @@ func (x PurgedNames) noteName(ctx context.Context, n meta.StreamName) error {
 		}
 	}
 	return err
-}
-
-// Import is [Purges.Again] that also takes over which incarnations were purged.
-func (x Purges) Import(ctx context.Context, deleted, purged []meta.Tombstone) error {
-	var rows []importGroup
-	through := map[meta.StreamName]meta.Incarnation{}
-	for _, t := range purged {
-		through[t.Stream] = t.Through
-		rows = append(rows, importGroup{ops: []kvstore.Op{putRow(dirPurged+t.Stream.Escaped(), t.Through)}})
-	}
-	for _, t := range deleted {
-		rows = append(rows, importGroup{ops: []kvstore.Op{openPurge(Purge{t.Stream, t.Through, t.Through <= through[t.Stream]})}})
-	}
-	return x.c.Restore().importAll(ctx, rows)
-}
-
-func openPurge(p Purge) kvstore.Op {
-	value := uint64(Level)
-	if p.Whole {
-		value = purgeWhole
-	}
-	return kvstore.Op{Key: purgeKey(p.Stream, p.Incarnation), Value: encodeNumber(value)}
 }
 
 // Forget removes the records of purges that no longer matter.
@@ -135,4 +116,59 @@ func (x PurgedNames) forget(ctx context.Context, records []kvstore.KeyValue) err
 		}
 	}
 	return nil
+}
+
+// Each is [Tombstones.Each] for the recorded purges.
+func (x PurgedNames) Each(ctx context.Context, at meta.Revision) iter.Seq2[meta.Tombstone, error] {
+	return eachDecoded(ctx, x.c.kv, dirPurged, at, decodePurged)
+}
+
+// Revisions returns the revisions of the oldest and the newest purge that are recorded in a namespace, or zeros.
+func (x PurgedNames) Revisions(ctx context.Context, namespace string) (first, last meta.Revision, _ error) {
+	err := x.c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv kvstore.KeyValue) {
+		first = min(cmp.Or(first, kv.Mod), kv.Mod)
+		last = max(last, kv.Mod)
+	})
+	return first, last, err
+}
+
+// List returns the recorded purges of a namespace, or with "" of all, and the revision of that list.
+func (x PurgedNames) List(ctx context.Context, namespace string) (purged []meta.Tombstone, at meta.Revision, _ error) {
+	dir := dirPurged
+	if namespace != "" {
+		dir += namespace + "/"
+	}
+	items, at, err := readAll(ctx, x.c.kv, dir)
+	for i := 0; i < len(items) && err == nil; i++ {
+		err = push(&purged, items[i], decodePurged)
+	}
+	return purged, at, err
+}
+
+// Watch reports the purges that are recorded after a revision. Through is 0 for one that is forgotten. It returns
+// when ctx ends or the watch breaks, after which changes may have been missed.
+func (x PurgedNames) Watch(ctx context.Context, after meta.Revision, changed func(meta.Tombstone)) error {
+	w := x.c.kv.Watch(ctx, dirPurged, after+1)
+	defer w.Close()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case changes, ok := <-w.C():
+			if !ok {
+				return errors.Join(errors.New("the watch of purges has ended"), w.Err())
+			}
+			for _, e := range changes.Events {
+				if e.Deleted {
+					changed(meta.Tombstone{Stream: scopeOf(e.KV.Key, dirPurged)})
+					continue
+				}
+				t, err := decodePurged(e.KV)
+				if err != nil {
+					return err
+				}
+				changed(t)
+			}
+		}
+	}
 }
