@@ -1,4 +1,4 @@
-package catalog_test
+package paged_test
 
 import (
 	"context"
@@ -14,7 +14,6 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
@@ -22,7 +21,7 @@ import (
 
 var pagedSeeds = flag.Int("paged-seeds", 150, "the number of runs of TestPagesBehaveAsThePlainStore")
 
-// pagedModel sends the same calls to catalogs with pages and to a plain store. Before any request of the layer, other
+// pagedModel sends the same calls to stores with pages and to a plain store. Before any request of the layer, other
 // writers, rival packers, late transactions and compactions may come in between. The plain store gets each transaction
 // at the moment when its translation is applied, and is padded so that both have the same revisions.
 type pagedModel struct {
@@ -72,18 +71,13 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 	}
 	defer func() { _ = m.Close() }()
 	defer func() { _ = m.plain.Close() }()
-	for _, kv := range []kvstore.KV{m.Store, m.plain} {
-		if _, err := catalog.Initialize(t.Context(), kv, latestCluster()); err != nil {
-			t.Fatal(err)
-		}
-	}
 	pageBytes := []int{30, 60, 200}[seed%3]
 	for range 2 {
-		c := reopen(t, m, catalog.Options{})
-		m.clients = append(m.clients, catalog.RowsOf(c))
-		m.pagers = append(m.pagers, catalog.NewPager(c, paged.PagerOptions{PageBytes: pageBytes, Age: -1}))
+		store := paged.New(m, testFolders())
+		m.clients = append(m.clients, store)
+		m.pagers = append(m.pagers, paged.NewPager(store, paged.PagerOptions{PageBytes: pageBytes, Age: -1}))
 	}
-	m.clients = append(m.clients, catalog.RowsOf(reopen(t, m, catalog.Options{})))
+	m.clients = append(m.clients, paged.New(m, testFolders()))
 	m.enableAt = m.random.IntN(60)
 	m.depth = 0
 	var backups [2]memkv.Backup
@@ -386,8 +380,8 @@ func (m *pagedModel) watch() {
 // checkEnd packs everything, and compares all rows.
 func (m *pagedModel) checkEnd() {
 	m.depth = 100
-	c := reopen(m.t, m, catalog.Options{})
-	if err := catalog.NewPager(c, paged.PagerOptions{Age: -1}).Round(m.t.Context()); err != nil {
+	store := paged.New(m, testFolders())
+	if err := paged.NewPager(store, paged.PagerOptions{Age: -1}).Round(m.t.Context()); err != nil {
 		m.t.Fatal(err)
 	}
 	for _, folder := range []string{"streams/", "shards/", "deadlines/"} {
