@@ -2,6 +2,10 @@
 // transitions, and watched views over a small key-value store ([kvstore.KV]) that is
 // implemented by etcdkv (embedded etcd) and memkv (tests).
 //
+// A [Catalog] itself reads the rows that every request needs: [Catalog.Namespace], [Catalog.Stream] and [Catalog.Shard].
+// It also commits all transactions. Every other operation belongs to the handle of its subject, as in
+// c.Streams().Create or c.Snapshots().List. handle.go lists the subjects.
+//
 // # What it owns
 //
 //	cluster                          id, generation, incarnation floor
