@@ -18,7 +18,6 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 // unset lists the fields of a message, and of those within it, that have no value. Of a list
@@ -136,7 +135,7 @@ func checkFields(t *testing.T, server string) {
 		return streams.Append(ctx, r)
 	}
 	from := func(p batch.Producer) *varvev1.AppendRequest {
-		return &varvev1.AppendRequest{Batch: servicetest.Batch(p, "x")}
+		return &varvev1.AppendRequest{Batch: nodetest.Batch(p, "x")}
 	}
 	all.but("duplicate", "offset_unknown")(put(from(batch.Producer{ID: 7, Epoch: 2})))
 	all.but("offset_unknown")(put(from(batch.Producer{ID: 7, Epoch: 2})))

@@ -13,7 +13,6 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 // The right header checksum of the frame in lz4Batch, and a wrong one.
@@ -21,7 +20,7 @@ const goodLZ4, badLZ4 = 0x82, 0x83
 
 // lz4Batch returns a batch of one record in an LZ4 frame with the given header checksum.
 func lz4Batch(value string, checksum byte) []byte {
-	plain := servicetest.Batch(batch.NoProducer(), value)
+	plain := nodetest.Batch(batch.NoProducer(), value)
 	raw := plain[batch.HeaderSize:]
 	size := binary.LittleEndian.AppendUint32(nil, 1<<31|uint32(len(raw)))
 	b := slices.Concat(plain[:batch.HeaderSize], []byte{0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, checksum}, size, raw, make([]byte, 4))
@@ -81,7 +80,7 @@ func TestAForwardedAppendWithAWrongLZ4ChecksumIsRefused(t *testing.T) {
 func TestAStoredBatchWithAWrongLZ4ChecksumIsReplicatedArchivedAndRead(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		id := c.LedBy(c.Nodes[1], "logs/app")
-		stored, err := servicetest.SendTo(t.Context(), c.Nodes[1].Broker, id, broker.Append{Batch: lz4Batch("old", badLZ4), Level: replica.Archive})
+		stored, err := nodetest.SendTo(t.Context(), c.Nodes[1].Broker, id, broker.Append{Batch: lz4Batch("old", badLZ4), Level: replica.Archive})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,9 +10,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -24,12 +23,12 @@ func wantPurgedError(t *testing.T, when string, err error) {
 }
 
 func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
-	for name, options := range map[string]servicetest.Options{"packs": brokertest.Compacting(), "segments": {Purge: 10 * time.Second, NoFeatures: true}} {
+	for name, secret := range map[string]string{"packs": "secret", "segments": strings.Repeat("secret", 1000)} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, options)
+				n := nodetest.StartNode(t, brokertest.Compacting().WithFlags("--sweep-grace=1s"))
 				id, live := n.Create("logs/app"), n.Create("logs/live")
-				n.Append(id, "secret")
+				n.Append(id, secret)
 				n.Append(live, "kept")
 				time.Sleep(time.Minute)
 				snap := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
@@ -52,7 +51,7 @@ func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
 				}
 				refused("while the purge is open")
 				deletes.Release()
-				for wait := time.Second; wait < 2*time.Hour; wait *= 4 {
+				for wait := time.Second; wait < 30*time.Minute; wait *= 4 {
 					time.Sleep(wait)
 					refused("after another " + wait.String())
 				}

@@ -3,12 +3,13 @@ package recovery_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -17,17 +18,17 @@ import (
 // copy keeps that manifest's lineage, so its own marks must come after that mark.
 func TestACopyIsArchivedAfterALateMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
-		id := n.Create("logs/app")
+		n := nodetest.StartNode(t, nodetest.Options{Flags: []string{"--shared-below=4KiB"}})
+		id, large := n.Create("logs/app"), strings.Repeat("x", 4<<10)
 		upload := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/logs/app", Times: 1})
-		go n.Archive(id, "old")
+		go n.Archive(id, large)
 		<-upload.Arrived()
 		for range 10 {
-			n.Append(id, "only in the log")
+			n.Append(id, large) // These stay in the log.
 		}
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/logs/app", Times: -1, Before: bucket.ErrUnavailable})
 		upload.Release()
-		synctest.Wait()
+		brokertest.Await(t, time.Minute, "the late mark", func() bool { return brokertest.ViewOf(t, n, id).Archived == 1 })
 		copied, err := brokertest.Undelete(t, n.Broker, brokertest.TakeSnapshot(t, n.Broker, n.Catalog), "logs/app", "logs/copy", false)
 		if err != nil {
 			t.Fatal(err)
@@ -37,8 +38,8 @@ func TestACopyIsArchivedAfterALateMark(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := n.Read(again, 0); !slices.Equal(got, []string{"old", "new"}) {
-			t.Errorf("archived records of the copy = %q, want old and new", got)
+		if got := n.Read(again, 0); !slices.Equal(got, []string{large, "new"}) {
+			t.Errorf("archived records of the copy = %.20q, want the large one and the new one", got)
 		}
 	})
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 // followed reads a stream from its start until the read ends.
@@ -112,7 +111,7 @@ func TestWritersAndClosingSurviveRestartsAndHibernation(t *testing.T) {
 		send := func(r recordapi.AppendRequest, values ...string) (recordapi.AppendResult, error) {
 			r.Stream, turn = api.StreamRef{Name: "n/s"}, turn+1
 			if len(values) > 0 {
-				r.Batch = servicetest.Batch(batch.NoProducer(), values...)
+				r.Batch = nodetest.Batch(batch.NoProducer(), values...)
 			}
 			return c.Nodes[turn%3].API.Records.Append(ctx, api.Caller{}, r)
 		}

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,49 +8,54 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
-func trueStoreTime(context.Context) (time.Time, error) { return time.Now(), nil }
-
-// restartAll stops every broker, calls between, and starts them again.
-func restartAll(c *servicetest.Cluster, between func()) {
-	for _, n := range c.Nodes {
-		n.FS = brokertest.Stops["clean stop"](n)
-	}
-	between()
-	for _, n := range c.Nodes {
-		n.Restart(nil)
-	}
+// withoutStoreTime gives the brokers a bucket that has no clock, as a directory has none.
+func withoutStoreTime(_ *nodetest.Node, o *node.Options) {
+	o.Bucket = struct{ bucket.Bucket }{o.Bucket}
 }
 
-func firstOffset(c *servicetest.Cluster, id meta.ShardID) meta.Offset {
+// onlyClock returns the options of a broker that has no other clock to compare its own with.
+func onlyClock(clock *brokertest.SkewedClock) nodetest.Options {
+	return nodetest.Options{}.With(withoutStoreTime, nodetest.Clock(clock.Now))
+}
+
+// restartAll stops every broker, calls between, and starts them again.
+func restartAll(c *nodetest.Cluster, between func()) {
+	for _, n := range c.Nodes {
+		c.Must(n.Stop())
+	}
+	between()
+	c.Start()
+}
+
+func firstOffset(c *nodetest.Cluster, id meta.ShardID) meta.Offset {
 	return brokertest.StartOf(c.T.(*testing.T), c.Leader(id), id)
 }
 
 func TestWrongClockAtStartExpiresNothing(t *testing.T) {
-	for name, tc := range map[string]struct {
-		brokers int
-		o       servicetest.Options
-	}{
-		"one broker":          {brokers: 1},
-		"a store with a time": {brokers: 1, o: servicetest.Options{StoreTime: trueStoreTime}},
-		"hibernating":         {brokers: 1, o: servicetest.Options{Sleep: 10 * time.Second}},
-		"all brokers wrong":   {brokers: 3},
+	for name, o := range map[string]nodetest.Options{
+		"one broker":          {Tune: withoutStoreTime},
+		"a store with a time": {},
+		"hibernating":         {Tune: withoutStoreTime, Flags: []string{"--hibernate-after=10s"}},
+		"all brokers wrong":   {Tune: withoutStoreTime, Brokers: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				clock, j := &brokertest.SkewedClock{}, &brokertest.Journal{}
-				tc.o.Now, tc.o.Purge, tc.o.Logger = clock.Now, 10*time.Second, j.Logger()
-				c := servicetest.StartCluster(t, tc.brokers, tc.o)
+				o.Logger = j.Logger()
+				c := nodetest.Start(t, o.With(nodetest.Clock(clock.Now)))
 				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
-				c.Archive(id, "0")
+				c.Nodes.Archive(id, "0")
 				time.Sleep(time.Minute)
 				for _, v := range []string{"1", "2"} { // The second start must not trust what the first one did.
 					restartAll(c, func() { clock.Set(brokertest.Month) })
 					time.Sleep(30 * time.Second)
-					c.Archive(id, v)
+					c.Nodes.Archive(id, v)
 					time.Sleep(time.Minute)
 					for _, n := range c.Nodes {
 						if err := n.Broker.Clock().ExpirySuspended(); err == nil || brokertest.MetricSum(n.Broker, "varve_expiry_suspended") != 1 || !j.Has("varve clock confirm") {
@@ -59,7 +63,7 @@ func TestWrongClockAtStartExpiresNothing(t *testing.T) {
 						}
 					}
 				}
-				brokertest.Want(t, c.Read(id, 0), "0", "1", "2")
+				brokertest.Want(t, c.Nodes.Read(id, 0), "0", "1", "2")
 			})
 		})
 	}
@@ -67,12 +71,11 @@ func TestWrongClockAtStartExpiresNothing(t *testing.T) {
 
 func TestExpiryResumesAfterALongStop(t *testing.T) {
 	for name, tc := range map[string]struct {
-		brokers int
-		store   func(context.Context) (time.Time, error)
-		resume  func(*servicetest.Cluster)
+		options nodetest.Options
+		resume  func(*nodetest.Cluster)
 	}{
-		"the store agrees": {brokers: 1, store: trueStoreTime},
-		"an operator confirms one broker": {brokers: 3, resume: func(c *servicetest.Cluster) {
+		"the store agrees": {},
+		"an operator confirms one broker": {options: nodetest.Options{Brokers: 3, Tune: withoutStoreTime}, resume: func(c *nodetest.Cluster) {
 			if _, err := c.Nodes[0].Broker.Clock().Confirm(c.T.Context()); err != nil {
 				c.T.Fatal(err)
 			}
@@ -80,12 +83,12 @@ func TestExpiryResumesAfterALongStop(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := servicetest.StartCluster(t, tc.brokers, servicetest.Options{StoreTime: tc.store})
+				c := nodetest.Start(t, tc.options)
 				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 10 * time.Minute})
-				c.Archive(id, "old")
+				c.Nodes.Archive(id, "old")
 				restartAll(c, func() { time.Sleep(20 * time.Minute) })
 				time.Sleep(10 * time.Second)
-				if r := c.Append(id, "new"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Minute {
+				if r := c.Nodes.Append(id, "new"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Minute {
 					t.Errorf("append time = %v, want the present", time.UnixMicro(int64(r.Time)))
 				}
 				if tc.resume != nil {
@@ -111,12 +114,10 @@ func TestExpiryResumesAfterALongStop(t *testing.T) {
 
 func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, servicetest.Options{})
-		c.Archive(c.Nodes[0].Create("logs/app"), "0")
+		c := nodetest.Start(t, nodetest.Options{Brokers: 3, Tune: withoutStoreTime})
+		c.Nodes.Archive(c.Nodes[0].Create("logs/app"), "0")
 		n := c.Nodes[2]
-		disk := brokertest.Stops["clean stop"](n)
-		time.Sleep(5 * time.Minute)
-		n.Restart(disk)
+		n.Restart(5 * time.Minute)
 		brokertest.Await(t, 15*time.Second, "expiry to resume", func() bool {
 			return n.Broker.Clock().ExpirySuspended() == nil
 		})
@@ -126,7 +127,7 @@ func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 func TestTheStoreRefutesAClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &brokertest.SkewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.Now, StoreTime: trueStoreTime})
+		n := nodetest.StartNode(t, nodetest.Options{Tune: nodetest.Clock(clock.Now)})
 		id := n.Create("logs/app")
 		clock.Set(20 * time.Minute)
 		time.Sleep(70 * time.Minute)
@@ -144,7 +145,8 @@ func TestRecordsAppendedUnderASlowClockDoNotExpireEarly(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				clocks := make([]brokertest.SkewedClock, len(wrong))
-				c := servicetest.StartCluster(t, len(wrong), servicetest.Options{}, func(i int, o *servicetest.Options) { o.Now = clocks[i].Now })
+				ownClocks := func(n *nodetest.Node, o *node.Options) { o.Now = clocks[n.ID[0]-'a'].Now }
+				c := nodetest.Start(t, nodetest.Options{Brokers: len(wrong)}.With(withoutStoreTime, ownClocks))
 				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
 				time.Sleep(15 * time.Second)
 				for i := range clocks {
@@ -153,9 +155,9 @@ func TestRecordsAppendedUnderASlowClockDoNotExpireEarly(t *testing.T) {
 					}
 				}
 				time.Sleep(15 * time.Second)
-				c.Read(id, 0)
+				c.Nodes.Read(id, 0)
 				c.Lead(c.Nodes[0], id)
-				if r := c.Archive(id, "0"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Minute {
+				if r := c.Nodes.Archive(id, "0"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Minute {
 					t.Errorf("append time = %v, want about %v", time.UnixMicro(int64(r.Time)), time.Now())
 				}
 			})
@@ -166,7 +168,7 @@ func TestRecordsAppendedUnderASlowClockDoNotExpireEarly(t *testing.T) {
 func TestRecordsDatedInTheFutureStillExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &brokertest.SkewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.Now})
+		n := nodetest.StartNode(t, onlyClock(clock))
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 10 * time.Minute})
 		clock.Set(120 * brokertest.Month)
 		n.Archive(id, "future")
@@ -193,7 +195,7 @@ func TestARestartAfterAQuietPeriodSuspendsNoExpiry(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{})
+				n := nodetest.StartNode(t, nodetest.Options{Tune: withoutStoreTime})
 				n.Archive(n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: tc.age}), "0")
 				for range 2 { // The stream is not used after the first restart.
 					time.Sleep(20 * time.Minute)
@@ -202,7 +204,7 @@ func TestARestartAfterAQuietPeriodSuspendsNoExpiry(t *testing.T) {
 					} else if err := n.Stop(); err != nil {
 						t.Fatal(err)
 					}
-					n.Restart(nil)
+					n.Start()
 					if err := n.Broker.Clock().ExpirySuspended(); err != nil {
 						t.Fatal(err)
 					}
@@ -215,7 +217,7 @@ func TestARestartAfterAQuietPeriodSuspendsNoExpiry(t *testing.T) {
 func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &brokertest.SkewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.Now})
+		n := nodetest.StartNode(t, onlyClock(clock))
 		n.Archive(n.Create("logs/kept"), "0")
 		clock.Set(brokertest.Month)
 		check := func(when string, want bool) {
@@ -229,7 +231,7 @@ func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
 		id := n.CreateWith("logs/aging", catalog.StreamConfig{RetentionAge: brokertest.Month})
 		n.Archive(id, "0")
 		check("with a retention", true)
-		if _, _, err := n.Broker.Delete(n.Context(), id.Stream, 0); err != nil {
+		if _, _, err := n.Broker.Delete(n.Cluster().Context(), id.Stream, 0); err != nil {
 			t.Fatal(err)
 		}
 		check("after the delete", false)
@@ -239,7 +241,7 @@ func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
 func TestCorrectingASlowClockExpiresNothingEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &brokertest.SkewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.Now})
+		n := nodetest.StartNode(t, onlyClock(clock))
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
 		n.Archive(id, "fresh")
 		for _, offset := range []time.Duration{-brokertest.Month, 0} {

@@ -6,27 +6,23 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs/vfstest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestNameOfARunningBrokerIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		first := servicetest.StartCluster(t, 1, servicetest.Options{}).Nodes[0]
+		first := nodetest.StartNode(t, nodetest.Options{})
 		before, err := first.Catalog.Brokers(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := first.Options
-		o.FS, o.Peers = vfstest.NewMem(77), &peer.Memory{}
-		second := servicetest.New(t, o)
-		if err := second.Open(); !errors.Is(err, catalog.ErrNameInUse) {
+		second := first.Cluster().NewNode()
+		second.ID = first.ID
+		if err := second.TryStart(); !errors.Is(err, catalog.ErrNameInUse) {
 			t.Fatalf("start under a running broker's name: got %v, want ErrNameInUse", err)
 		}
 		if after, err := first.Catalog.Brokers(t.Context()); err != nil || len(after) != 1 || after[0].Revision != before[0].Revision {
@@ -35,10 +31,7 @@ func TestNameOfARunningBrokerIsRefused(t *testing.T) {
 
 		// A broker that crashes leaves its registration behind, until the lease ends.
 		first.Kill()
-		if _, err := first.Catalog.Register(t.Context(), before[0], 4*time.Second); err != nil {
-			t.Fatal(err)
-		}
-		if err := second.Open(); err != nil {
+		if err := second.TryStart(); err != nil {
 			t.Errorf("start on another disk after a crash: %v", err)
 		}
 	})
@@ -46,14 +39,14 @@ func TestNameOfARunningBrokerIsRefused(t *testing.T) {
 
 func TestBrokerDoesNotRegisterInAnotherClustersCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.StartCluster(t, 1, servicetest.Options{}).Nodes[0]
+		n := nodetest.StartNode(t, nodetest.Options{})
 		other := memkv.New(memkv.Options{})
 		if _, err := catalog.Initialize(t.Context(), other, catalog.Cluster{ID: meta.ClusterID{9}, Generation: 2, Level: n.Catalog.Level()}); err != nil {
 			t.Fatal(err)
 		}
 		// One transaction replaces the content, because the broker would write into an empty catalog.
 		ops := map[string]catalog.Op{}
-		for _, kv := range []catalog.KV{n.KV, other} {
+		for _, kv := range []catalog.KV{n.Cluster().KV, other} {
 			page, err := kv.Range(t.Context(), catalog.RangeRequest{})
 			if err != nil {
 				t.Fatal(err)
@@ -65,7 +58,7 @@ func TestBrokerDoesNotRegisterInAnotherClustersCatalog(t *testing.T) {
 				}
 			}
 		}
-		if _, err := n.KV.Commit(t.Context(), catalog.Transaction{Then: slices.Collect(maps.Values(ops))}); err != nil {
+		if _, err := n.Cluster().KV.Commit(t.Context(), catalog.Transaction{Then: slices.Collect(maps.Values(ops))}); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.Wait(); !errors.Is(err, meta.ErrForeign) {
