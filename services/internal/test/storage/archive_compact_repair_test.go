@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -18,7 +18,7 @@ import (
 // Rows: K2
 func TestARepairEndsTheRunningCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		c := nodetest.Start(t, options(1))
 		n := c.Nodes[0]
 		id := n.CreateWith("a/b", compactAfterAMinute)
 		sendKeyed(t, c, id, 1, "a1", "a2")

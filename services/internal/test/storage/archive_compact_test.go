@@ -1,7 +1,6 @@
 package storage_test
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,8 +14,8 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/reader"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -37,9 +36,9 @@ func keyedAppend(t *testing.T, producer int64, values ...string) broker.Append {
 	return broker.Append{Batch: data, Level: replica.Archive}
 }
 
-func sendKeyed(t *testing.T, c *servicetest.Cluster, id meta.ShardID, producer int64, values ...string) broker.Result {
+func sendKeyed(t *testing.T, c *nodetest.Cluster, id meta.ShardID, producer int64, values ...string) broker.Result {
 	t.Helper()
-	result, err := c.Send(t.Context(), id, keyedAppend(t, producer, values...))
+	result, err := c.Nodes.Send(t.Context(), id, keyedAppend(t, producer, values...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,10 +46,10 @@ func sendKeyed(t *testing.T, c *servicetest.Cluster, id meta.ShardID, producer i
 }
 
 // survivors returns the values of a shard whose offsets may have gaps.
-func survivors(t *testing.T, c *servicetest.Cluster, id meta.ShardID) (values []string) {
+func survivors(t *testing.T, c *nodetest.Cluster, id meta.ShardID) (values []string) {
 	t.Helper()
 	var page reader.Page
-	if err := c.Do(t.Context(), func(b *broker.Broker) error {
+	if err := c.Nodes.Do(t.Context(), func(b *broker.Broker) error {
 		cursor, err := b.Reads().Open(t.Context(), id)
 		if err == nil {
 			defer cursor.Close()
@@ -75,9 +74,9 @@ func survivors(t *testing.T, c *servicetest.Cluster, id meta.ShardID) (values []
 //
 // Rows: K1, K4, K5
 func TestCompactionSurvivesTheLossOfItsLeaderAtEveryStep(t *testing.T) {
-	for step, reached := 0, true; reached; step += brokertest.Size(1, 3) {
+	for step, reached := 0, true; reached; step += nodetest.Sized(1, 3) {
 		synctest.Test(t, func(t *testing.T) {
-			c := servicetest.StartCluster(t, 3, servicetest.Options{Purge: 10 * time.Second})
+			c := nodetest.Start(t, options(3, "--sweep-interval=10s", "--sweep-grace=1s"))
 			id := c.Nodes[0].CreateWith("a/b", compactAfterAMinute)
 			sendKeyed(t, c, id, 1, "a1", "b1", "c1")
 			sendKeyed(t, c, id, 2, "a2", "c2")
@@ -96,8 +95,7 @@ func TestCompactionSurvivesTheLossOfItsLeaderAtEveryStep(t *testing.T) {
 			}
 			leader.Kill()
 			hold.Release()
-			c = c.Without(leader)
-			if err := c.Do(t.Context(), func(b *broker.Broker) error { _, err := b.CheckTail(t.Context(), id); return err }); err != nil {
+			if err := c.Nodes.Do(t.Context(), func(b *broker.Broker) error { _, err := b.CheckTail(t.Context(), id); return err }); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(3 * time.Minute)
@@ -107,7 +105,7 @@ func TestCompactionSurvivesTheLossOfItsLeaderAtEveryStep(t *testing.T) {
 			if got, want := survivors(t, c, id), []string{"b1", "a2", "c2"}; !slices.Equal(got, want) {
 				t.Errorf("step %d: values = %q, want %q", step, got, want)
 			}
-			if keys := c.Nodes[0].Keys("streams/a/"); len(keys) != 1 {
+			if keys := c.Keys("streams/a/"); len(keys) != 1 {
 				t.Errorf("step %d: segments = %q, want only the output", step, keys)
 			}
 		})
@@ -117,7 +115,7 @@ func TestCompactionSurvivesTheLossOfItsLeaderAtEveryStep(t *testing.T) {
 // Rows: K5
 func TestAFailingCompactionHoldsUpNoOtherShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		c := nodetest.Start(t, options(1))
 		var ids []meta.ShardID
 		for _, name := range []string{"bad/1", "bad/2", "bad/3", "good/1"} {
 			ids = append(ids, c.Nodes[0].CreateWith(name, compactAfterAMinute))
@@ -139,10 +137,7 @@ func TestAFailingCompactionHoldsUpNoOtherShard(t *testing.T) {
 func TestAClockJumpCompactsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var jump atomic.Int64
-		c := servicetest.StartCluster(t, 1, servicetest.Options{
-			Now:       func() time.Time { return time.Now().Add(time.Duration(jump.Load())) },
-			StoreTime: func(context.Context) (time.Time, error) { return time.Now(), nil },
-		})
+		c := nodetest.Start(t, options(1).With(nodetest.ShiftedClocks(&jump)))
 		id := c.Nodes[0].CreateWith("a/b", catalog.StreamConfig{Compact: true})
 		sendKeyed(t, c, id, 1, "a1", "a2")
 		jump.Store(int64(365 * 24 * time.Hour))
@@ -163,7 +158,7 @@ func TestAClockJumpCompactsNothing(t *testing.T) {
 func TestAnIdleShardWithAppendTimesInTheFutureIsCompacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &brokertest.SkewedClock{}
-		c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: 10 * time.Second, Purge: 10 * time.Second, Now: clock.Now})
+		c := nodetest.Start(t, options(1, "--hibernate-after=10s").With(nodetest.Clock(clock.Now)))
 		id := c.Nodes[0].CreateWith("a/b", compactAfterAMinute)
 		clock.Set(12 * brokertest.Month)
 		sendKeyed(t, c, id, 1, "a1", "a2")

@@ -10,13 +10,12 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/archive"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -31,7 +30,14 @@ func uploadFaults() map[string]fault.Fault {
 	}
 }
 
-func shortUploadTimeout(o *tiering.Options) { o.UploadTimeout = time.Minute }
+func shortUploadTimeout() nodetest.Tune {
+	return nodetest.TuneStore(func(o *tiering.Options) { o.UploadTimeout = time.Minute })
+}
+
+// smallLog is [segmenting] with a log of 4 MiB.
+func smallLog(brokers int) nodetest.Options {
+	return segmenting(brokers).With(nodetest.SmallLog(4<<20, 256<<10))
+}
 
 func archiveStateOf(b *broker.Broker, id meta.ShardID) archive.State {
 	for _, st := range b.Archiver().States() {
@@ -46,17 +52,17 @@ func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
 	for name, f := range uploadFaults() {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: time.Second}, Tiering: shortUploadTimeout})
+				n := nodetest.StartNode(t, segmenting(1, "--segment-age=1s").With(shortUploadTimeout()))
 				heal := n.Faults.Inject(f)
-				bad := make([]meta.ShardID, brokertest.Size(250, 40)) // 250 are more than all slots and stalled uploads.
+				bad := make([]meta.ShardID, nodetest.Sized(250, 40)) // 250 are more than all slots and stalled uploads.
 				for i := range bad {
 					bad[i] = n.Create(fmt.Sprintf("logs/bad%d", i))
-					n.Append(bad[i], "stuck")
+					n.Append(bad[i], ownSegment("stuck"))
 				}
 				good := n.Create("logs/good")
 				for i := range 10 {
 					time.Sleep(3 * time.Second)
-					if err := brokertest.AppendWithin(n, good, replica.Archive, 2*time.Second, "archived"); err != nil {
+					if err := brokertest.AppendWithin(n, good, replica.Archive, 2*time.Second, ownSegment("archived")); err != nil {
 						t.Fatalf("archived append %d to the healthy stream: %v", i, err)
 					}
 				}
@@ -73,7 +79,7 @@ func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
 				brokertest.Await(t, 2*time.Minute, "every shard to catch up", func() bool {
 					return len(n.Broker.Archiver().States()) == 0
 				})
-				brokertest.Want(t, n.Read(bad[0], 0), "stuck")
+				brokertest.Want(t, n.Read(bad[0], 0), ownSegment("stuck"))
 			})
 		})
 	}
@@ -83,7 +89,7 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 	for name, f := range uploadFaults() {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20, Tiering: shortUploadTimeout})
+				n := nodetest.StartNode(t, smallLog(1).With(shortUploadTimeout()))
 				bad, good := n.Create("logs/bad"), n.Create("logs/good")
 				heal := n.Faults.Inject(f)
 				stored := brokertest.Fill(n, bad)
@@ -98,7 +104,7 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 						t.Fatalf("append %d to the healthy stream: %v", i, err)
 					}
 				}
-				if keys := n.Keys(tiering.ProbeKey); len(keys) != 0 {
+				if keys := n.Cluster().Keys(tiering.ProbeKey); len(keys) != 0 {
 					t.Errorf("the probe left %q in the bucket", keys)
 				}
 				heal()
@@ -114,19 +120,19 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 
 func TestUnarchivableStreamsOfSeveralLeadersLeaveSpaceForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		c := nodetest.Start(t, smallLog(3))
 		for _, n := range c.Nodes {
 			n.Faults.Inject(uploadFaults()["segments refused"])
 		}
 		for i, n := range c.Nodes {
 			id := n.Create(fmt.Sprintf("logs/bad%d", i))
-			c.Append(id, "first")
+			c.Nodes.Append(id, "first")
 			c.Lead(n, id)
 			// Appends take no simulated time, so they could fill the logs before an upload has run.
 			brokertest.FillPaced(n, id, synctest.Wait)
 		}
 		good := c.Nodes[0].Create("logs/good")
-		c.Append(good, "first")
+		c.Nodes.Append(good, "first")
 		c.Lead(c.Nodes[0], good)
 		value := strings.Repeat("g", 32<<10)
 		for i := range 260 { // twice the budget
@@ -144,7 +150,7 @@ func TestBucketOutageUsesTheWholeLog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+				n := nodetest.StartNode(t, smallLog(1))
 				id := n.Create("logs/app")
 				n.Faults.Inject(f)
 				var err error
@@ -166,7 +172,7 @@ func TestBucketOutageUsesTheWholeLog(t *testing.T) {
 // That is no reason to throttle a stream that uses little of the log.
 func TestSmallStreamIsNotThrottledAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		n := nodetest.StartNode(t, smallLog(1))
 		large, slow := n.Create("logs/large"), n.Create("logs/slow")
 		n.Faults.Outage(bucket.ErrUnavailable)
 		if err := brokertest.AppendWithin(n, slow, replica.Archive, 2*time.Second, "first"); err == nil {
@@ -178,6 +184,7 @@ func TestSmallStreamIsNotThrottledAfterAnOutage(t *testing.T) {
 			}
 		}
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/logs/", Times: -1, Delay: 8 * time.Second})
+		n.Faults.Inject(fault.Fault{Match: leaderPackPut, Times: -1, Delay: 8 * time.Second})
 		n.Faults.Outage(nil)
 		for i := range 50 {
 			if err := brokertest.AppendWithin(n, slow, replica.Quorum, 50*time.Millisecond, "more"); err != nil {
@@ -192,7 +199,7 @@ func TestSmallStreamIsNotThrottledAfterAnOutage(t *testing.T) {
 // little of the log is not throttled meanwhile.
 func TestSmallStreamIsNotThrottledWhenAnOutageBegins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		n := nodetest.StartNode(t, smallLog(1))
 		large, slow := n.Create("logs/large"), n.Create("logs/slow")
 		n.Archive(slow, "before")
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Delay: time.Hour})
@@ -213,14 +220,14 @@ func TestSmallStreamIsNotThrottledWhenAnOutageBegins(t *testing.T) {
 // A session has no deadline. Its producer must still hear the reason before it gives up.
 func TestIdempotentSessionHearsWhyItIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 64 << 10, Budget: 1 << 20})
+		n := nodetest.StartNode(t, segmenting(1).With(nodetest.SmallLog(1<<20, 64<<10)))
 		id := n.Create("logs/bad")
 		n.Faults.Inject(uploadFaults()["segments refused"])
 		brokertest.Fill(n, id)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer time.AfterFunc(5*time.Second, cancel).Stop()
 		_, err := n.Send(ctx, id, broker.Append{
-			Batch:     servicetest.Batch(batch.Producer{ID: 1}, "more"),
+			Batch:     nodetest.Batch(batch.Producer{ID: 1}, "more"),
 			Admission: broker.Admission{Via: new(broker.Shortcut)},
 		})
 		if _, ok := errors.AsType[*meta.Throttled](err); !ok || !strings.Contains(err.Error(), "access denied") {
@@ -231,12 +238,12 @@ func TestIdempotentSessionHearsWhyItIsThrottled(t *testing.T) {
 
 func TestHangingMergeDoesNotHoldUpOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
+		n := nodetest.StartNode(t, segmenting(1))
 		bad, good := n.Create("logs/bad"), n.Create("logs/good")
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/logs/bad", Skip: 8, Times: -1, Delay: time.Hour})
 		for _, id := range []meta.ShardID{bad, good} {
 			for i := range 8 {
-				n.Archive(id, fmt.Sprint(i))
+				n.Archive(id, ownSegment(fmt.Sprint(i)))
 			}
 		}
 		brokertest.Await(t, 5*time.Second, "the merge of the healthy stream", func() bool {
@@ -249,8 +256,7 @@ func TestHangingMergeDoesNotHoldUpOthers(t *testing.T) {
 // a failure in the middle loses and repeats nothing.
 func TestSegmentsOfOneShardAreUploadedInParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const segmentBytes = 4 << 20
-		n := servicetest.Start(t, servicetest.Options{Budget: 256 << 20, FileSize: 8 << 20, Defaults: catalog.StreamConfig{SegmentBytes: segmentBytes}})
+		n := nodetest.StartNode(t, options(1, "--wal-file-size=8MiB", "--segment-size=4MiB"))
 		id := n.Create("logs/app")
 		isFirst := func(c fault.Call) bool {
 			k, err := tiering.ParseSegmentKey(c.Key)
@@ -258,22 +264,23 @@ func TestSegmentsOfOneShardAreUploadedInParallel(t *testing.T) {
 		}
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Match: isFirst, Delay: 400 * time.Millisecond})
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Skip: 1, Before: bucket.ErrUnavailable})
+		n.Faults.ResetCounts()
 		var values []string
 		var last []byte
 		for i := range 48 {
 			values = append(values, fmt.Sprint(i, strings.Repeat("x", 512<<10)))
-			last = servicetest.Batch(batch.Producer{ID: 9, Sequence: int32(i)}, values[i])
+			last = nodetest.Batch(batch.Producer{ID: 9, Sequence: int32(i)}, values[i])
 			brokertest.MustSend(t, n, id, append([]byte(nil), last...))
 		}
 		time.Sleep(200 * time.Millisecond)
-		if puts := n.Faults.Count(fault.Put); puts < 5 {
-			t.Errorf("%d puts while the first segment is on its way, want the claim and at least 4 segments", puts)
+		if puts := n.Faults.Count(fault.Put); puts < 4 {
+			t.Errorf("%d puts while the first segment is on its way, want at least 4 segments", puts)
 		}
-		if keys := n.Keys("manifests/"); len(keys) != 0 {
+		if keys := n.Cluster().Keys("manifests/"); len(keys) != 0 {
 			t.Errorf("manifests %q were written before the first segment", keys)
 		}
 		n.Archive(id, "end")
-		if _, err := n.Broker.Abandon(n.Context(), id, brokertest.LoseDisk(n, id), false); err != nil {
+		if _, err := n.Broker.Abandon(n.Cluster().Context(), id, brokertest.LoseDisk(n, id), false); err != nil {
 			t.Fatal(err)
 		}
 		brokertest.Want(t, n.Read(id, 0), append(values, "end")...)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal"
 )
@@ -18,17 +18,17 @@ import (
 // slice mark that repeats the trim.
 func TestATrimReachesASliceAfterTheLogWasFull(t *testing.T) {
 	large := strings.Repeat("x", brokertest.SliceLimit)
-	for name, then := range map[string]func(*servicetest.Node, meta.ShardID, func()){
-		"the shard stays idle": func(_ *servicetest.Node, _ meta.ShardID, release func()) { release() },
-		"a new leader archives a large tail": func(n *servicetest.Node, id meta.ShardID, _ func()) {
+	for name, then := range map[string]func(*nodetest.Node, meta.ShardID, func()){
+		"the shard stays idle": func(_ *nodetest.Node, _ meta.ShardID, release func()) { release() },
+		"a new leader archives a large tail": func(n *nodetest.Node, id meta.ShardID, _ func()) {
 			n.Kill()
-			n.Restart(nil)
+			n.Start()
 			n.Archive(id, large)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := startSlicing(t, servicetest.Options{Budget: 8 << 20})
+				n := startSlicing(t, options(1).With(nodetest.SmallLog(8<<20, 1<<20)))
 				id := n.Create("logs/app")
 				n.Archive(id, "0")
 				manifests := func(c fault.Call) bool { return c.Op == fault.Put && strings.HasPrefix(c.Key, "manifests/") }

@@ -13,16 +13,16 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
-	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // addProducers appends a batch from each of many new producers, which enlarges the shard's state.
-func addProducers(t *testing.T, n *servicetest.Node, id meta.ShardID, first, count int) (refused error) {
+func addProducers(t *testing.T, n *nodetest.Node, id meta.ShardID, first, count int) (refused error) {
 	answers := make(chan error, count)
 	for i := range count {
-		a := broker.Append{Batch: servicetest.Batch(batch.Producer{ID: int64(first + i)}, "p")}
+		a := broker.Append{Batch: nodetest.Batch(batch.Producer{ID: int64(first + i)}, "p")}
 		if err := n.Broker.Append(t.Context(), id, a, func(_ broker.Result, err error) { answers <- err }); err != nil {
 			t.Fatal(err)
 		}
@@ -42,30 +42,25 @@ func addProducers(t *testing.T, n *servicetest.Node, id meta.ShardID, first, cou
 func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const small, streams, producers = 4 << 20, 12, 1200
-		o := brokertest.Slicing(servicetest.Options{Copies: 2, Budget: 4 * small, FileSize: 256 << 10, SharedBelow: 8 << 20, Defaults: catalog.StreamConfig{SegmentAge: time.Minute}})
-		c := servicetest.StartCluster(t, 2, o, func(i int, o *servicetest.Options) {
-			if i == 1 {
-				o.Budget = small
-			}
-		})
-		brokertest.AwaitBrokers(c)
+		budgets := map[meta.BrokerID]int64{"a": 4 * small, "b": small}
+		c := nodetest.Start(t, options(2, "--replicas=2", "--segment-age=1m").With(func(n *nodetest.Node, o *node.Options) {
+			nodetest.SmallLog(budgets[n.ID], 256<<10)(n, o)
+		}))
 		n := c.Nodes[0]
 		ids := brokertest.ManyStreams(n, streams, catalog.StreamConfig{})
 		for _, id := range ids {
-			c.Append(id, "first")
+			c.Nodes.Append(id, "first")
 			c.Lead(n, id)
 			if err := addProducers(t, n, id, 1, producers); err != nil {
 				t.Fatal(err)
 			}
 			n.Archive(id, "archived")
 		}
-		for _, node := range c.Nodes {
-			node.Faults.Outage(bucket.ErrUnavailable)
-		}
+		endOutage := c.BucketOutage()
 		value, next := strings.Repeat("x", 16<<10), map[meta.ShardID]meta.Offset{}
 		for i := 0; ; i++ {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			r, err := n.Send(ctx, ids[i%streams], broker.Append{Batch: servicetest.Batch(batch.NoProducer(), value)})
+			r, err := n.Send(ctx, ids[i%streams], broker.Append{Batch: nodetest.Batch(batch.NoProducer(), value)})
 			if cancel(); errors.As(err, new(*meta.Throttled)) {
 				break
 			} else if err != nil {
@@ -82,16 +77,14 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 		if marked == 0 || marked > small/32 {
 			t.Errorf("unconfirmed marks hold %d bytes of state, want 1 to %d", marked, small/32)
 		}
-		for _, node := range c.Nodes {
-			node.Faults.Outage(nil)
-		}
+		endOutage()
 		time.Sleep(2 * time.Minute)
 		for _, id := range ids {
 			brokertest.WantArchived(t, c.Leader(id), id)
 			if r := c.Leader(id).Archive(id, "after"); r.First != next[id] {
 				t.Errorf("%s continues at offset %d, want %d", id, r.First, next[id])
 			}
-			brokertest.Want(t, c.Read(id, next[id]-1), value, "after")
+			brokertest.Want(t, c.Nodes.Read(id, next[id]-1), value, "after")
 		}
 	})
 }
@@ -99,7 +92,7 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 func TestNewProducersAndGroupsAreRefusedWhileStatesFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget, producers = 2 << 20, 500
-		n := startSlicing(t, servicetest.Options{Budget: budget, FileSize: 256 << 10, SharedBelow: 8 << 20})
+		n := nodetest.StartNode(t, options(1, "--segment-age=10s").With(nodetest.SmallLog(budget, 256<<10)))
 		var ids []meta.ShardID
 		var refused error
 		for states := 0; refused == nil; states += brokertest.ViewOf(t, n, ids[len(ids)-1]).StateBytes {
@@ -116,7 +109,7 @@ func TestNewProducersAndGroupsAreRefusedWhileStatesFillTheLog(t *testing.T) {
 		if _, err := n.Broker.Commit(t.Context(), ids[0], broker.Commit{Group: "new", Offset: 1}); !errors.Is(err, meta.ErrExhausted) {
 			t.Errorf("a new group got %v, want ErrExhausted", err)
 		}
-		if _, err := n.Send(t.Context(), ids[0], broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 1, Sequence: 1}, "known")}); err != nil {
+		if _, err := n.Send(t.Context(), ids[0], broker.Append{Batch: nodetest.Batch(batch.Producer{ID: 1, Sequence: 1}, "known")}); err != nil {
 			t.Errorf("a known producer got %v, want no error", err)
 		}
 		for _, id := range ids[1:] {

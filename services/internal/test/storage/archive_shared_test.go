@@ -15,23 +15,21 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/kvstore"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/wal"
 )
 
-// startSlicing starts a node with packs. Its compactor has found none, and so waits for a whole interval.
-func startSlicing(t *testing.T, o servicetest.Options) *servicetest.Node {
-	n := servicetest.Start(t, brokertest.Slicing(o))
-	synctest.Wait()
-	return n
+// startSlicing starts a broker that archives soon; see [brokertest.Slicing].
+func startSlicing(t *testing.T, o nodetest.Options) *nodetest.Node {
+	t.Helper()
+	return nodetest.StartNode(t, brokertest.Slicing(o))
 }
 
 // leaderPackPut matches the upload of a leader's pack.
@@ -46,7 +44,7 @@ type requestLog struct {
 	calls []fault.Call
 }
 
-func logRequests(nodes ...*servicetest.Node) *requestLog {
+func logRequests(nodes ...*nodetest.Node) *requestLog {
 	l := &requestLog{}
 	for _, n := range nodes {
 		n.Faults.Watch(func(c fault.Call) {
@@ -70,7 +68,7 @@ func (l *requestLog) take() (packs int, others []fault.Call) {
 }
 
 // newestInBucket returns a shard's newest manifest as a reader without any log finds it.
-func newestInBucket(t *testing.T, n *servicetest.Node, id meta.ShardID) *tiering.Manifest {
+func newestInBucket(t *testing.T, n *nodetest.Node, id meta.ShardID) *tiering.Manifest {
 	t.Helper()
 	m, err := n.Store.Newest(t.Context(), id, brokertest.Row(t, n, id).Lineage, tiering.ManifestID{})
 	if err != nil || m == nil {
@@ -82,8 +80,8 @@ func newestInBucket(t *testing.T, n *servicetest.Node, id meta.ShardID) *tiering
 // Rows: S4
 func TestSlowStreamsShareOnePackPerSegmentAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSlicing(t, servicetest.Options{})
-		ids := brokertest.ManyStreams(n, brokertest.Size(200, 50), catalog.StreamConfig{})
+		n := startSlicing(t, options(1))
+		ids := brokertest.ManyStreams(n, nodetest.Sized(200, 50), catalog.StreamConfig{})
 		n.Archive(n.Create("users/first"), "This upload publishes the root.")
 		time.Sleep(brokertest.SliceAge + 2*time.Second)
 		requests := logRequests(n)
@@ -110,19 +108,17 @@ func TestSlowStreamsShareOnePackPerSegmentAge(t *testing.T) {
 
 func TestSomeTailsKeepTheirOwnSegments(t *testing.T) {
 	for name, c := range map[string]struct {
-		options servicetest.Options
+		options nodetest.Options
 		config  catalog.StreamConfig
 		bytes   int
 	}{
-		"a large tail":            {options: brokertest.Slicing(servicetest.Options{}), bytes: brokertest.SliceLimit},
-		"a full segment":          {options: brokertest.Slicing(servicetest.Options{SharedBelow: 8 << 20}), config: catalog.StreamConfig{SegmentBytes: 1 << 20}, bytes: 1 << 20},
-		"a compacted stream":      {options: brokertest.Slicing(servicetest.Options{}), config: catalog.StreamConfig{Compact: true}},
-		"before the finalization": {options: brokertest.Slicing(servicetest.Options{NoFeatures: true})},
+		"a large tail":       {options: brokertest.Slicing(options(1)), bytes: brokertest.SliceLimit},
+		"a full segment":     {options: options(1), config: catalog.StreamConfig{SegmentBytes: 1 << 20}, bytes: 1 << 20},
+		"a compacted stream": {options: brokertest.Slicing(options(1)), config: catalog.StreamConfig{Compact: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c.options.FileSize = 4 << 20
-				n := servicetest.Start(t, c.options)
+				n := nodetest.StartNode(t, c.options.WithFlags("--wal-file-size=4MiB"))
 				id := n.CreateWith("logs/app", c.config)
 				data, err := new(batch.Codec).Encode([]batch.Record{{Key: []byte("k"), Value: make([]byte, c.bytes), Time: 1}}, batch.None, batch.NoProducer())
 				if err == nil {
@@ -131,7 +127,7 @@ func TestSomeTailsKeepTheirOwnSegments(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if packs, m := n.Keys(pack.Folder), newestInBucket(t, n, id); len(packs) > 0 || len(m.Segments) != 1 {
+				if packs, m := n.Cluster().Keys(pack.Folder), newestInBucket(t, n, id); len(packs) > 0 || len(m.Segments) != 1 {
 					t.Errorf("the bucket has the packs %v and %d segments, want one segment alone", packs, len(m.Segments))
 				}
 			})
@@ -141,10 +137,11 @@ func TestSomeTailsKeepTheirOwnSegments(t *testing.T) {
 
 func TestAppendsThatWaitForTheBucketShareTenPacksASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSlicing(t, servicetest.Options{})
+		o := options(1)
+		o.Latency = &nodetest.Latency{Write: 30 * time.Millisecond} // An upload ends before the next one is due.
+		n := startSlicing(t, o)
 		ids := brokertest.ManyStreams(n, 20, catalog.StreamConfig{})
 		n.Archive(ids[0], "This upload publishes the root.")
-		n.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Delay: 30 * time.Millisecond})
 		requests, end := logRequests(n), time.Now().Add(2*time.Second)
 		var producers sync.WaitGroup
 		var acknowledged atomic.Int64
@@ -152,7 +149,7 @@ func TestAppendsThatWaitForTheBucketShareTenPacksASecond(t *testing.T) {
 			producers.Go(func() {
 				for time.Now().Before(end) {
 					time.Sleep(time.Duration(i) * time.Millisecond)
-					if _, err := n.Send(t.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "x"), Level: replica.Archive}); err != nil {
+					if _, err := n.Send(t.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), "x"), Level: replica.Archive}); err != nil {
 						t.Error(err)
 						return
 					}
@@ -170,7 +167,7 @@ func TestAppendsThatWaitForTheBucketShareTenPacksASecond(t *testing.T) {
 // unreachableKV is a catalog whose reads of streams hang while it is down.
 type unreachableKV struct {
 	kvstore.KV
-	down atomic.Bool
+	down *atomic.Bool
 }
 
 func (k *unreachableKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
@@ -184,22 +181,23 @@ func (k *unreachableKV) Get(ctx context.Context, key string) (kvstore.KeyValue, 
 // Rows: S4
 func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kv := &unreachableKV{KV: memkv.New(memkv.Options{})}
-		n := startSlicing(t, servicetest.Options{World: servicetest.World{KV: kv}})
+		var down atomic.Bool
+		unreachable := func(_ *nodetest.Node, kv kvstore.KV) kvstore.KV { return &unreachableKV{kv, &down} }
+		n := startSlicing(t, options(1).With(nodetest.WrapCatalog(unreachable)))
 		ids := brokertest.ManyStreams(n, 20, catalog.StreamConfig{SegmentAge: 2 * time.Minute})
 		for _, id := range ids[:10] {
 			n.Archive(id, "before the restart")
 		}
 		n.Kill()
-		n.Restart(nil)
+		n.Start()
 		n.Archive(n.Create("logs/first"), "This upload checks the root.")
 		n.Faults.Inject(fault.Fault{Times: -1, Match: func(c fault.Call) bool { return c.Op != fault.Put && !strings.HasPrefix(c.Key, "claims/") }})
 		for _, id := range ids {
 			n.Append(id, "after the restart")
 		}
-		kv.down.Store(true)
+		down.Store(true)
 		brokertest.AwaitArchived(n, 2*time.Minute+2*time.Second, ids...)
-		kv.down.Store(false)
+		down.Store(false)
 		n.Faults.Clear()
 		brokertest.WantArchived(t, n, ids...)
 		for _, id := range ids {
@@ -215,7 +213,7 @@ func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 // first ones that the scheduler examines.
 func TestChangedSettingsReachTheSlicesOfAllStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSlicing(t, servicetest.Options{})
+		n := startSlicing(t, options(1))
 		ids := brokertest.ManyStreams(n, 100, catalog.StreamConfig{SegmentAge: time.Hour})
 		changed := catalog.StreamConfig{SegmentAge: 65 * time.Second}
 		for _, id := range ids {
@@ -239,18 +237,18 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 	for _, outcome := range []error{nil, meta.ErrUnavailable} {
 		t.Run(fmt.Sprint(outcome), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := brokertest.Trio(t, brokertest.Slicing(servicetest.Options{}))
+				c := nodetest.Start(t, brokertest.Slicing(options(3)))
 				old, next := c.Nodes[0], c.Nodes[1]
 				ids := brokertest.ManyStreams(old, 4, catalog.StreamConfig{})
 				for _, id := range ids {
-					c.Append(id, "0")
+					c.Nodes.Append(id, "0")
 					c.Lead(old, id)
-					c.Archive(id, "1")
+					c.Nodes.Archive(id, "1")
 				}
 				hold := old.Faults.Hold(fault.Fault{Match: leaderPackPut, Before: outcome})
 				defer hold.Release()
 				for _, id := range ids {
-					c.Append(id, "2")
+					c.Nodes.Append(id, "2")
 				}
 				<-hold.Arrived()
 				requests := logRequests(next)
@@ -259,19 +257,19 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 						t.Fatalf("%s has %d unconfirmed marks while its pack is in flight, want 1", id, v.Marks)
 					}
 					c.Lead(next, id)
-					c.Archive(id, "3")
+					c.Nodes.Archive(id, "3")
 				}
 				if _, others := requests.take(); slices.ContainsFunc(others, func(c fault.Call) bool { return strings.Contains(c.Key, "users") }) {
 					t.Errorf("the new leader made the requests %v, want none for a single shard", others)
 				}
 				hold.Release()
 				for _, id := range ids[2:] {
-					c.Archive(id, "3")
+					c.Nodes.Archive(id, "3")
 				}
 				time.Sleep(time.Minute)
 				for _, id := range ids {
 					brokertest.WantArchived(t, c.Leader(id), id)
-					brokertest.Want(t, c.Read(id, 0), "0", "1", "2", "3")
+					brokertest.Want(t, c.Nodes.Read(id, 0), "0", "1", "2", "3")
 				}
 				if states := old.Broker.Archiver().States(); len(states) > 0 {
 					t.Errorf("the old leader reports %+v, want nothing", states)
@@ -286,7 +284,9 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 func TestRefusedPacksAreReportedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log brokertest.Journal
-		n := startSlicing(t, servicetest.Options{Logger: log.Logger()})
+		o := options(1)
+		o.Logger = log.Logger()
+		n := startSlicing(t, o)
 		ids := brokertest.ManyStreams(n, 5, catalog.StreamConfig{})
 		allow := n.Faults.Inject(fault.Fault{Match: leaderPackPut, Times: -1})
 		for _, id := range ids {
@@ -314,16 +314,13 @@ func TestRefusedPacksAreReportedAndRetried(t *testing.T) {
 // Rows: S14
 func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, brokertest.Slicing(servicetest.Options{Copies: 1}))
+		c := nodetest.Start(t, brokertest.Slicing(options(1, "--replicas=1")))
 		n := c.Nodes[0]
 		alone, stuck := n.Create("logs/alone"), n.Create("logs/stuck")
 		n.Append(alone, "0")
 		n.Append(stuck, "0")
-		other := n.Options
-		other.ID, other.FS = "b", nil
-		follower := servicetest.Start(t, other)
-		c.Nodes = append(c.Nodes, follower)
-		brokertest.AwaitBrokers(c)
+		follower := c.NewNode()
+		c.Start()
 		if _, err := n.Broker.Hold(t.Context(), stuck, []meta.BrokerID{n.ID, follower.ID}); err != nil {
 			t.Fatal(err)
 		}
@@ -337,7 +334,7 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 			t.Errorf("the uncommitted mark has %d slices (%v), want none", len(entries), err)
 		}
 		time.Sleep(brokertest.SliceAge) // The waiting round loses its admission and its slice.
-		follower.Restart(nil)
+		follower.Start()
 		brokertest.AwaitArchived(n, time.Minute, stuck)
 	})
 }
@@ -347,11 +344,11 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 // Rows: S14
 func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSlicing(t, servicetest.Options{})
+		n := startSlicing(t, options(1))
 		sound, corrupt := n.Create("logs/sound"), n.Create("logs/corrupt")
 		n.Append(sound, "0")
 		brokertest.Numbered(n.Append, corrupt)
-		brokertest.FlipFact(t, n.FS, wal.FactFrame, 100)
+		brokertest.FlipFact(t, n.Disk, wal.FactFrame, 100)
 		time.Sleep(2 * brokertest.SliceAge)
 		brokertest.WantArchived(t, n, sound)
 		if v := brokertest.ViewOf(t, n, corrupt); v.Marks != 0 || v.Archived == 0 || v.Archived >= v.Next {
@@ -364,15 +361,15 @@ func TestALossUnderASliceMarkNamesWhatIsMissing(t *testing.T) {
 	for _, folder := range []string{pack.Folder, "manifests/"} {
 		t.Run(folder, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := startSlicing(t, servicetest.Options{})
+				n := startSlicing(t, options(1))
 				id := n.Create("logs/app")
 				n.Archive(id, strings.Repeat("x", brokertest.SliceLimit))
 				n.Archive(id, "packed")
-				lost := n.Keys(folder)
-				if err := errors.Join(n.Stop(), n.Bucket.Delete(t.Context(), lost)); err != nil {
+				lost := n.Cluster().Keys(folder)
+				if err := errors.Join(n.Stop(), n.Cluster().Bucket.Delete(t.Context(), lost)); err != nil {
 					t.Fatal(err)
 				}
-				n.Restart(nil)
+				n.Start()
 				if _, err := n.TryRead(t.Context(), id, 1); err == nil {
 					t.Fatal("the read succeeded, want an error")
 				}
@@ -392,7 +389,7 @@ func TestALossUnderASliceMarkNamesWhatIsMissing(t *testing.T) {
 func TestSmallTailsAreArchivedBeforeTheyFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 16 << 20
-		n := startSlicing(t, servicetest.Options{Budget: budget, SharedBelow: 8 << 20, Defaults: catalog.StreamConfig{SegmentAge: time.Hour}})
+		n := nodetest.StartNode(t, options(1).With(nodetest.SmallLog(budget, 1<<20)))
 		ids := brokertest.ManyStreams(n, 50, catalog.StreamConfig{})
 		value, rounds := strings.Repeat("x", 8<<10), budget*3/2/(8<<10)/50
 		var most int64
@@ -404,7 +401,7 @@ func TestSmallTailsAreArchivedBeforeTheyFillTheLog(t *testing.T) {
 			most = max(most, n.Broker.Log().Status().Live)
 		}
 		packs := brokertest.MetricSum(n.Broker, "varve_archive_packs_total")
-		if segments := n.Keys("streams/"); most > budget/5 || len(segments) > 0 || packs == 0 || packs > float64(2*rounds) {
+		if segments := n.Cluster().Keys("streams/"); most > budget/5 || len(segments) > 0 || packs == 0 || packs > float64(2*rounds) {
 			t.Errorf("up to %d bytes waited in the log, with %d segments and %v packs, want at most %d, none and 1 to %d", most, len(segments), packs, budget/5, 2*rounds)
 		}
 		brokertest.Want(t, n.Read(ids[7], 0), slices.Repeat([]string{value}, rounds)...)

@@ -12,15 +12,15 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
 // wantTrimCarried fails the test unless no manifest object or slice that would be the shard's newest
 // keeps records that lie wholly below its start offset.
-func wantTrimCarried(t *testing.T, n *servicetest.Node, id meta.ShardID, start meta.Offset) {
+func wantTrimCarried(t *testing.T, n *nodetest.Node, id meta.ShardID, start meta.Offset) {
 	t.Helper()
 	m := newestInBucket(t, n, id)
 	if m.StartOffset != start {
@@ -53,7 +53,7 @@ func wantTrimCarried(t *testing.T, n *servicetest.Node, id meta.ShardID, start m
 // The broker stops between the manifest of a large tail and the slice that repeats its trim.
 func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSlicing(t, servicetest.Options{})
+		n := startSlicing(t, options(1))
 		id, large := n.Create("logs/app"), strings.Repeat("x", brokertest.SliceLimit)
 		n.Archive(id, "0")
 		allow := n.Faults.Inject(fault.Fault{Match: leaderPackPut, Times: -1})
@@ -69,7 +69,7 @@ func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 		}
 		n.Kill()
 		allow()
-		n.Restart(nil)
+		n.Start()
 		time.Sleep(2 * brokertest.SliceAge)
 		wantTrimCarried(t, n, id, 1)
 		brokertest.Want(t, n.Read(id, 1), large)
@@ -81,7 +81,7 @@ func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 //
 // Rows: S2, S10, S11
 func TestAShardAlternatesBetweenSegmentsAndSlices(t *testing.T) {
-	for seed := range brokertest.Size[uint64](4, 1) {
+	for seed := range nodetest.Sized[uint64](4, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { alternate(t, rand.New(rand.NewPCG(seed, 12))) })
 		})
@@ -90,7 +90,7 @@ func TestAShardAlternatesBetweenSegmentsAndSlices(t *testing.T) {
 
 func alternate(t *testing.T, r *rand.Rand) {
 	const limit = 4 << 10
-	n := startSlicing(t, servicetest.Options{SharedBelow: limit, Sleep: time.Minute, Purge: 5 * time.Second})
+	n := startSlicing(t, segmenting(1, "--hibernate-after=1m", "--sweep-interval=5s", "--sweep-grace=1s"))
 	id := n.Create("logs/app")
 	values, start := []string{"first"}, meta.Offset(0)
 	n.Archive(id, values[0])
@@ -126,7 +126,7 @@ func alternate(t *testing.T, r *rand.Rand) {
 			}
 		default:
 			n.Kill()
-			n.Restart(nil)
+			n.Start()
 		}
 		if got := n.Read(id, start); !slices.Equal(got, values[start:]) {
 			t.Fatalf("step %d: read %d records from offset %d, want %d", step, len(got), start, len(values[start:]))
@@ -157,7 +157,7 @@ func alternate(t *testing.T, r *rand.Rand) {
 func TestRetentionTrimsSlicesWithoutUploadsOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const age = time.Minute
-		n := startSlicing(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: age}})
+		n := startSlicing(t, options(1, fmt.Sprint("--segment-age=", age)))
 		ids := brokertest.ManyStreams(n, 20, catalog.StreamConfig{RetentionAge: 2 * age})
 		requests := logRequests(n)
 		for _, id := range ids { // Each stream's record expires in another second.
@@ -182,12 +182,12 @@ func TestRetentionTrimsSlicesWithoutUploadsOfItsOwn(t *testing.T) {
 
 func TestRetentionWakesAShardThatHibernatesInAPack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSlicing(t, servicetest.Options{Sleep: time.Minute, Purge: 10 * time.Second})
+		n := startSlicing(t, options(1, "--hibernate-after=1m", "--sweep-interval=10s"))
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 5 * time.Minute})
 		n.Append(id, "old")
 		time.Sleep(4 * time.Minute)
-		if row := brokertest.Row(t, n, id); row.State != catalog.ShardHibernating || len(n.Keys("manifests/")) > 0 {
-			t.Fatalf("the shard is %s with the manifests %v, want hibernating without any", row.State, n.Keys("manifests/"))
+		if row := brokertest.Row(t, n, id); row.State != catalog.ShardHibernating || len(n.Cluster().Keys("manifests/")) > 0 {
+			t.Fatalf("the shard is %s with the manifests %v, want hibernating without any", row.State, n.Cluster().Keys("manifests/"))
 		}
 		brokertest.AwaitTrim(n, 2*time.Minute, id, 1)
 		wantTrimCarried(t, n, id, 1)

@@ -10,18 +10,17 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
-	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // refuseNewestPack makes the bucket refuse reads of the pack that was uploaded last.
-func refuseNewestPack(n *servicetest.Node) (key string, allow func()) {
-	key = slices.Max(n.Keys(pack.Prefix(1, pack.Uploaded)))
+func refuseNewestPack(n *nodetest.Node) (key string, allow func()) {
+	key = slices.Max(n.Cluster().Keys(pack.Prefix(1, pack.Uploaded)))
 	return key, n.Faults.Inject(fault.Fault{Op: fault.Get, Key: key, Before: bucket.ErrDenied, Times: -1})
 }
 
@@ -29,28 +28,27 @@ func refuseNewestPack(n *servicetest.Node) (key string, allow func()) {
 //
 // Rows: S10
 func TestARefusedPackStopsWhatWouldGiveUpItsRecords(t *testing.T) {
-	for name, try := range map[string]func(*testing.T, *servicetest.Node, meta.ShardID) error{
-		"succession": func(_ *testing.T, n *servicetest.Node, id meta.ShardID) error {
-			_, err := n.Broker.Lead(n.Context(), id)
+	for name, try := range map[string]func(*testing.T, *nodetest.Node, meta.ShardID) error{
+		"succession": func(_ *testing.T, n *nodetest.Node, id meta.ShardID) error {
+			_, err := n.Broker.Lead(n.Cluster().Context(), id)
 			return err
 		},
-		"abandon": func(t *testing.T, n *servicetest.Node, id meta.ShardID) error {
-			_, err := n.Broker.Abandon(n.Context(), id, []meta.StorageID{brokertest.Row(t, n, id).Members[0].Storage}, false)
+		"abandon": func(t *testing.T, n *nodetest.Node, id meta.ShardID) error {
+			_, err := n.Broker.Abandon(n.Cluster().Context(), id, []meta.StorageID{brokertest.Row(t, n, id).Members[0].Storage}, false)
 			return err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := startSlicing(t, servicetest.Options{Mode: wal.Periodic})
+				n := startSlicing(t, options(1, "--fsync=periodic"))
 				id := n.Create("logs/app")
 				n.Archive(id, "a")
 				time.Sleep(5 * time.Second)
-				disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
+				disk := n.Disk.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
 				n.Archive(id, "b")
-				n.Kill()
+				n.PowerCut(vfstest.CrashOptions{})
 				key, allow := refuseNewestPack(n)
-				n.BootID = "another"
-				n.Restart(disk)
+				n.StartOn(disk)
 				if err := try(t, n, id); err == nil || !strings.Contains(err.Error(), key) {
 					t.Errorf("error = %v, want one that names %s", err, key)
 				}
@@ -68,14 +66,14 @@ func TestARefusedPackStopsWhatWouldGiveUpItsRecords(t *testing.T) {
 
 func TestARefusedPackIsNotTakenForALostManifest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSlicing(t, servicetest.Options{Sleep: time.Minute})
+		n := startSlicing(t, options(1, "--hibernate-after=1m"))
 		id := n.Create("logs/app")
 		n.Archive(id, "a")
 		brokertest.AwaitHibernation(n, 3*time.Minute, id)
 		n.Kill()
 		_, allow := refuseNewestPack(n)
-		n.Restart(nil)
-		_, err := n.TryRead(n.Context(), id, 0)
+		n.Start()
+		_, err := n.TryRead(n.Cluster().Context(), id, 0)
 		if !errors.Is(err, bucket.ErrRefused) || errors.Is(err, meta.ErrCorrupt) || errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("read: error = %v, want only the refusal", err)
 		}

@@ -10,13 +10,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
-func wantPurges(t *testing.T, n *servicetest.Node, want int) {
+func wantPurges(t *testing.T, n *nodetest.Node, want int) {
 	t.Helper()
 	if open, err := n.Catalog.Purges(t.Context(), catalog.Purge{}, 0); err != nil || len(open) != want {
 		t.Errorf("%d open purges, %v, want %d", len(open), err, want)
@@ -28,17 +28,17 @@ func TestN5_PurgeOutlastsAnIncompleteListing(t *testing.T) {
 	for hidden, leftAtFirst := range map[string]int{".seg": 0, "manifests/": 0, "logs/app": 3, "tombstones/": 0} {
 		t.Run(hidden, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, o := &brokertest.OmittingBucket{Bucket: mem.New("test")}, brokertest.Collecting()
+				b, o := &brokertest.OmittingBucket{Bucket: mem.New("test")}, segmenting(1)
 				o.Bucket = b
-				n := servicetest.Start(t, o)
-				id := brokertest.ThreeSegments(n)
+				n := nodetest.StartNode(t, o)
+				id := threeSegments(n)
 				b.Hide(hidden)
 				n.Delete(id)
 				time.Sleep(3 * time.Minute)
 				n.Kill()
 				b.Hide("")
 				wantKeys(t, n, "streams/", leftAtFirst)
-				n.Restart(nil)
+				n.Start()
 				time.Sleep(2 * brokertest.Grace)
 				wantKeys(t, n, "streams/", 0)
 				wantKeys(t, n, "manifests/", 0)
@@ -54,24 +54,24 @@ func TestN5_PurgeOutlastsAnIncompleteListing(t *testing.T) {
 // Rows: N5
 func TestN5_PurgesAreDividedAndTakenOver(t *testing.T) {
 	for name, c := range map[string]struct {
-		harm   func(n *servicetest.Node)
+		harm   func(n *nodetest.Node)
 		within time.Duration
 	}{
 		"all brokers run": {nil, time.Second},
-		"one dies":        {(*servicetest.Node).Kill, 20 * time.Second},
-		"one cannot reach the bucket": {func(n *servicetest.Node) {
+		"one dies":        {(*nodetest.Node).Kill, 20 * time.Second},
+		"one cannot reach the bucket": {func(n *nodetest.Node) {
 			n.Faults.Inject(fault.Fault{Times: -1})
 		}, 4 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const streams = 30
-				cl := brokertest.Trio(t, brokertest.Collecting())
+				cl := nodetest.Start(t, segmenting(3))
 				n := cl.Nodes[0]
 				var ids []meta.ShardID
 				for i := range streams {
 					ids = append(ids, n.Create(fmt.Sprint("logs/", i)))
-					cl.Archive(ids[i], "record")
+					archiveSegments(cl, ids[i], "record")
 				}
 				purged := make([]atomic.Int64, len(cl.Nodes))
 				for i, n := range cl.Nodes {
@@ -100,13 +100,13 @@ func TestN5_PurgesAreDividedAndTakenOver(t *testing.T) {
 // Rows: N5. The end of a snapshot does not rest on a listing either.
 func TestN5_SnapshotPartsAreFoundByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, o := &brokertest.OmittingBucket{Bucket: mem.New("test")}, brokertest.Collecting()
+		b, o := &brokertest.OmittingBucket{Bucket: mem.New("test")}, segmenting(1)
 		o.Bucket = b
-		n := servicetest.Start(t, o)
-		id := brokertest.ThreeSegments(n)
+		n := nodetest.StartNode(t, o)
+		id := threeSegments(n)
 		s := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
 		trimTo(t, n, id, 2)
-		n.Archive(id, "d")
+		archiveSegments(n.Cluster(), id, "d")
 		time.Sleep(2 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 4)
 		b.Hide("snapshots/")
@@ -122,8 +122,8 @@ func TestN5_SnapshotPartsAreFoundByName(t *testing.T) {
 
 func TestPurgeCostsFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, brokertest.Collecting())
-		id := brokertest.ThreeSegments(n)
+		n := nodetest.StartNode(t, segmenting(1))
+		id := threeSegments(n)
 		synctest.Wait()
 		n.Faults.ResetCounts()
 		n.Delete(id)

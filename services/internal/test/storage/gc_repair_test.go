@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -17,14 +17,12 @@ import (
 // The repair names them again, so they are no longer garbage.
 func TestSegmentsThatARepairNamesAgainAreNotDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := brokertest.Collecting()
-		o.Sleep = time.Minute
-		c := servicetest.StartCluster(t, 1, o)
+		c := nodetest.Start(t, segmenting(1, "--hibernate-after=1m"))
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		var values []string
 		for i := range 8 {
-			values = append(values, fmt.Sprint(i))
+			values = append(values, ownSegment(fmt.Sprint(i)))
 			n.Archive(id, values[i])
 		}
 		brokertest.AwaitHibernation(n, 3*time.Minute, id)
@@ -32,7 +30,7 @@ func TestSegmentsThatARepairNamesAgainAreNotDeleted(t *testing.T) {
 		if len(m.Segments) != 1 {
 			t.Fatalf("the manifest names %d segments, want the merged one", len(m.Segments))
 		}
-		brokertest.RemoveObjects(n, append(n.Keys("manifests/"), m.Segments[0].Key)...)
+		brokertest.RemoveObjects(n, append(n.Cluster().Keys("manifests/"), m.Segments[0].Key)...)
 		// No merge can replace the segments a second time.
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Times: -1, Before: bucket.ErrDenied})
 		if r := brokertest.Repair(c, id, true); !r.ManifestRebuilt || r.GivenUp != (tiering.OffsetRange{}) {

@@ -11,9 +11,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
-	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/bucket/mem"
@@ -21,15 +20,15 @@ import (
 
 const gcAlarm = "garbage collection of this shard is suspended"
 
-func wantKeys(t *testing.T, n *servicetest.Node, prefix string, want int) {
+func wantKeys(t *testing.T, n *nodetest.Node, prefix string, want int) {
 	t.Helper()
 	synctest.Wait() // Deletes that are due at this instant are done.
-	if got := n.Keys(prefix); len(got) != want {
+	if got := n.Cluster().Keys(prefix); len(got) != want {
 		t.Errorf("%d objects below %q, want %d: %q", len(got), prefix, want, got)
 	}
 }
 
-func beginTrim(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) {
+func beginTrim(t *testing.T, n *nodetest.Node, id meta.ShardID, to meta.Offset) {
 	t.Helper()
 	if _, err := n.Broker.Trim(t.Context(), id, to); err != nil {
 		t.Fatal(err)
@@ -37,13 +36,13 @@ func beginTrim(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offse
 }
 
 // trimTo trims a shard and waits for the manifest.
-func trimTo(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) {
+func trimTo(t *testing.T, n *nodetest.Node, id meta.ShardID, to meta.Offset) {
 	t.Helper()
 	beginTrim(t, n, id, to)
 	brokertest.AwaitTrim(n, 5*time.Second, id, to)
 }
 
-func wantNoNotes(t *testing.T, n *servicetest.Node) {
+func wantNoNotes(t *testing.T, n *nodetest.Node) {
 	t.Helper()
 	if notes, err := n.Catalog.Garbage().Notes(t.Context()); err != nil || len(notes) > 0 {
 		t.Errorf("notes in the catalog = %+v, %v, want none", notes, err)
@@ -59,14 +58,14 @@ func TestT7_MissingManifestDeletesNothing(t *testing.T) {
 	}{{"all, shard in use", 0, true}, {"all, shard unused", 0, false}, {"newest, shard in use", 1, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				j, o := &brokertest.Journal{}, brokertest.Collecting()
+				j, o := &brokertest.Journal{}, segmenting(1)
 				o.Logger = j.Logger()
-				n := servicetest.Start(t, o)
-				id := brokertest.ThreeSegments(n)
+				n := nodetest.StartNode(t, o)
+				id := threeSegments(n)
 				time.Sleep(2 * time.Minute)
 				n.Kill()
-				putBack := brokertest.MoveAway(t, n, n.Keys("manifests/")[c.keep:]...)
-				n.Restart(nil)
+				putBack := brokertest.MoveAway(t, n, n.Cluster().Keys("manifests/")[c.keep:]...)
+				n.Start()
 				if c.isUsed {
 					brokertest.StartOf(t, n, id)
 				}
@@ -90,23 +89,23 @@ func TestT7_ListingThatOmitsKeysDeletesNothing(t *testing.T) {
 	for _, hidden := range []string{"manifests/", "snapshots/", "newest manifest"} {
 		t.Run(hidden, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				j, b, o := &brokertest.Journal{}, &brokertest.OmittingBucket{Bucket: mem.New("test")}, brokertest.Collecting()
+				j, b, o := &brokertest.Journal{}, &brokertest.OmittingBucket{Bucket: mem.New("test")}, segmenting(1)
 				o.Bucket, o.Logger = b, j.Logger()
-				n := servicetest.Start(t, o)
-				id := brokertest.ThreeSegments(n)
+				n := nodetest.StartNode(t, o)
+				id := threeSegments(n)
 				if hidden == "newest manifest" {
 					hidden = brokertest.Newest(n, id).Key()
 				}
 				b.Hide(hidden)
 				n.Kill()
-				n.Restart(nil)
+				n.Start()
 				brokertest.StartOf(t, n, id)
 				time.Sleep(3 * brokertest.Grace)
 				wantKeys(t, n, "streams/", 3)
 
 				// A snapshot finds the manifest by name too, and keeps what a trim retires.
 				n.Kill()
-				n.Restart(nil)
+				n.Start()
 				s := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
 				beginTrim(t, n, id, 3)
 				time.Sleep(3 * brokertest.Grace)
@@ -127,10 +126,10 @@ func TestT7_ListingThatOmitsKeysDeletesNothing(t *testing.T) {
 // Rows: T7. While the manifest that retired them is missing, older manifests and their segments are all that a restore has.
 func TestT7_RetiredSegmentsStayWhileTheirManifestIsMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j, o := &brokertest.Journal{}, brokertest.Collecting()
-		o.Logger, o.Twins.NoScrub = j.Logger(), true
-		n := servicetest.Start(t, o)
-		id := brokertest.ThreeSegments(n)
+		j, o := &brokertest.Journal{}, segmenting(1)
+		o.Logger = j.Logger()
+		n := startWithoutScrub(t, o).Nodes[0]
+		id := threeSegments(n)
 		trimTo(t, n, id, 2)
 		putBack := brokertest.MoveAway(t, n, brokertest.Newest(n, id).Key())
 		time.Sleep(2 * brokertest.Grace)
@@ -147,9 +146,7 @@ func TestT7_RetiredSegmentsStayWhileTheirManifestIsMissing(t *testing.T) {
 // Rows: T4
 func TestT4_CollectionKeepsUpWithAFastShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := servicetest.Options{Purge: time.Second, Tiering: func(o *tiering.Options) { o.Grace = 20 * time.Second }}
-		n := servicetest.Start(t, o)
-		synctest.Wait() // The first audit ends while there is no shard.
+		n := nodetest.StartNode(t, segmenting(1, "--sweep-interval=1s", "--sweep-grace=1m"))
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionRecords: 4})
 		var lists atomic.Int64
 		n.Faults.Watch(func(c fault.Call) {
@@ -158,11 +155,11 @@ func TestT4_CollectionKeepsUpWithAFastShard(t *testing.T) {
 			}
 		})
 		for i := range 120 {
-			n.Archive(id, fmt.Sprint(i))
+			n.Archive(id, ownSegment(fmt.Sprint(i)))
 		}
 		time.Sleep(15 * time.Second)
 		wantKeys(t, n, "streams/", 120) // The grace is not over.
-		time.Sleep(10 * time.Second)
+		time.Sleep(50 * time.Second)
 		wantKeys(t, n, "streams/", 4)
 		wantKeys(t, n, "manifests/", 2)
 		if lists.Load() > 0 {
@@ -175,53 +172,50 @@ func TestT4_CollectionKeepsUpWithAFastShard(t *testing.T) {
 func TestT4_QueuedGarbageSurvives(t *testing.T) {
 	type world struct {
 		t  *testing.T
-		c  *servicetest.Cluster
+		c  *nodetest.Cluster
 		id meta.ShardID
 	}
 	hibernate := func(w world) {
 		brokertest.AwaitHibernation(w.c.Nodes[0], 3*time.Minute, w.id)
 	}
-	restart := func(n *servicetest.Node) {
+	restart := func(n *nodetest.Node) {
 		n.Kill()
-		n.Restart(nil)
+		n.Start()
 	}
 	for _, c := range []struct {
 		name    string
 		brokers int
 		sleep   time.Duration
-		lose    func(w world, leader *servicetest.Node)
+		lose    func(w world, leader *nodetest.Node)
 	}{
-		{"restart, never used again", 1, 0, func(_ world, n *servicetest.Node) { restart(n) }},
-		{"restart, then hibernation", 1, 20 * time.Second, func(w world, n *servicetest.Node) { restart(n); hibernate(w) }},
-		{"hibernation", 1, time.Minute, func(w world, _ *servicetest.Node) { hibernate(w) }},
-		{"hibernation, then restart", 1, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); restart(n) }},
-		{"hibernation, restart, wake", 1, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); restart(n); brokertest.StartOf(w.t, n, w.id) }},
-		{"handover", 3, 0, func(w world, n *servicetest.Node) { w.c.Lead(w.c.Without(n).Nodes[0], w.id) }},
-		{"leader dies", 3, 0, func(_ world, n *servicetest.Node) { n.Kill() }},
-		{"hibernation, then its last leader dies", 3, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); n.Kill() }},
+		{"restart, never used again", 1, 0, func(_ world, n *nodetest.Node) { restart(n) }},
+		{"restart, then hibernation", 1, 20 * time.Second, func(w world, n *nodetest.Node) { restart(n); hibernate(w) }},
+		{"hibernation", 1, time.Minute, func(w world, _ *nodetest.Node) { hibernate(w) }},
+		{"hibernation, then restart", 1, time.Minute, func(w world, n *nodetest.Node) { hibernate(w); restart(n) }},
+		{"hibernation, restart, wake", 1, time.Minute, func(w world, n *nodetest.Node) { hibernate(w); restart(n); brokertest.StartOf(w.t, n, w.id) }},
+		{"handover", 3, 0, func(w world, n *nodetest.Node) { w.c.Lead(w.c.Nodes.Without(n)[0], w.id) }},
+		{"leader dies", 3, 0, func(_ world, n *nodetest.Node) { n.Kill() }},
+		{"hibernation, then its last leader dies", 3, time.Minute, func(w world, n *nodetest.Node) { hibernate(w); n.Kill() }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o := brokertest.Collecting()
-				o.Sleep = c.sleep
-				w := world{t: t, c: servicetest.StartCluster(t, c.brokers, o)}
-				brokertest.AwaitBrokers(w.c)
+				o := segmenting(c.brokers, fmt.Sprint("--hibernate-after=", c.sleep))
+				w := world{t: t, c: nodetest.Start(t, o)}
 				n := w.c.Nodes[0]
 				w.id = n.Create("logs/app")
-				for _, v := range []string{"a", "b", "c"} {
-					w.c.Archive(w.id, v)
-				}
+				archiveSegments(w.c, w.id, "a", "b", "c")
 				leader := w.c.Leader(w.id)
 				trimTo(t, leader, w.id, 2)
 				retired := time.Now()
 				c.lose(w, leader)
+				n = w.c.Any()
 				time.Sleep(time.Until(retired.Add(brokertest.Grace - time.Minute)))
 				wantKeys(t, n, "streams/", 3)
 				time.Sleep(brokertest.Grace)
 				wantKeys(t, n, "streams/", 1)
 				wantKeys(t, n, "manifests/", 2)
 				wantNoNotes(t, n)
-				brokertest.Want(t, w.c.Read(w.id, 2), "c")
+				brokertest.Want(t, w.c.Nodes.Read(w.id, 2), "c")
 			})
 		})
 	}
@@ -230,25 +224,27 @@ func TestT4_QueuedGarbageSurvives(t *testing.T) {
 // Rows: T14. A shard that an older release left hibernating with garbage has no note. The first audit finds it, without waking it.
 func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := brokertest.Collecting()
-		o.Sleep = time.Minute
-		n := servicetest.Start(t, o)
-		id := brokertest.ThreeSegments(n)
+		n := nodetest.StartNode(t, segmenting(1, "--hibernate-after=1m"))
+		id := threeSegments(n)
 		trimTo(t, n, id, 2)
 		brokertest.AwaitHibernation(n, 3*time.Minute, id)
-		n.Kill()
 		before := brokertest.Row(t, n, id)
-		notes, err := n.Catalog.Garbage().Notes(t.Context())
+		n.Kill()
+		cat, err := catalog.Open(t.Context(), n.Cluster().KV, catalog.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		notes, err := cat.Garbage().Notes(t.Context())
 		if err != nil || len(notes) != 1 {
 			t.Fatalf("notes = %+v, %v, want one", notes, err)
 		}
-		if err := n.Catalog.Garbage().Clear(t.Context(), id, notes[0].Revision); err != nil {
+		if err := cat.Garbage().Clear(t.Context(), id, notes[0].Revision); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.Catalog.Garbage().RestartAudit(t.Context()); err != nil {
+		if err := cat.Garbage().RestartAudit(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		n.Restart(nil)
+		n.Start()
 		time.Sleep(2 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 1)
 		wantNoNotes(t, n)
@@ -261,10 +257,10 @@ func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
 // Rows: T7
 func TestT7_FailedUploadIsCollectedWithinItsEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, brokertest.Collecting())
+		n := nodetest.StartNode(t, segmenting(1))
 		id := n.Create("logs/app")
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Times: 2, After: bucket.ErrUnknown})
-		n.Archive(id, "a")
+		archiveSegments(n.Cluster(), id, "a")
 		wantKeys(t, n, "streams/", 3)
 		time.Sleep(2 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 1)
@@ -285,7 +281,7 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const streams = 40
-				n := servicetest.Start(t, brokertest.Collecting())
+				n := nodetest.StartNode(t, segmenting(1))
 				synctest.Wait()
 				var ids []meta.ShardID
 				for i := range streams {
@@ -295,7 +291,7 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 				began := time.Now()
 				for range c.rounds {
 					for _, id := range ids {
-						n.Append(id, "record")
+						n.Append(id, ownSegment("record"))
 					}
 					time.Sleep(10*time.Minute + 5*time.Second)
 				}
@@ -321,9 +317,7 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 // Rows: T14. Neither hibernating nor waking ends an epoch uncleanly, so neither lists the shard's segments.
 func TestT14_HibernationNeedsNoScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := brokertest.Collecting()
-		o.Sleep = time.Minute
-		c := brokertest.Trio(t, o)
+		c := nodetest.Start(t, segmenting(3, "--hibernate-after=20s"))
 		var scans atomic.Int64
 		for _, n := range c.Nodes {
 			n.Faults.Watch(func(c fault.Call) {
@@ -335,8 +329,8 @@ func TestT14_HibernationNeedsNoScan(t *testing.T) {
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		for range 3 {
-			c.Append(id, "record")
-			time.Sleep(5 * time.Minute)
+			c.Nodes.Append(id, ownSegment("record"))
+			time.Sleep(2 * time.Minute)
 			if row := brokertest.Row(t, n, id); row.State != catalog.ShardHibernating {
 				t.Fatalf("the shard is %s, want it hibernating", row.State)
 			}
@@ -352,16 +346,16 @@ func TestT14_HibernationNeedsNoScan(t *testing.T) {
 // Rows: T4
 func TestT4_RefusedDeleteHoldsUpNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j, o := &brokertest.Journal{}, brokertest.Collecting()
+		j, o := &brokertest.Journal{}, segmenting(1)
 		o.Logger = j.Logger()
-		n := servicetest.Start(t, o)
-		id := brokertest.ThreeSegments(n)
-		refused := n.Keys("streams/")[:1]
+		n := nodetest.StartNode(t, o)
+		id := threeSegments(n)
+		refused := n.Cluster().Keys("streams/")[:1]
 		allow := n.Faults.Inject(fault.Fault{Op: fault.Delete, Times: -1, Refuse: refused})
 		trimTo(t, n, id, 3)
-		n.Archive(id, "d")
+		archiveSegments(n.Cluster(), id, "d")
 		time.Sleep(brokertest.Grace + 5*time.Minute)
-		if left := n.Keys("streams/"); len(left) != 2 || !slices.Contains(left, refused[0]) {
+		if left := n.Cluster().Keys("streams/"); len(left) != 2 || !slices.Contains(left, refused[0]) {
 			t.Errorf("segments = %q, want the refused one and the live one", left)
 		}
 		if got := strings.Count(j.End(1000), "garbage collection failed"); got != 1 {

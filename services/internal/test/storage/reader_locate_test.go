@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
@@ -14,14 +14,14 @@ import (
 func TestReadsFindTheManifestThatTheLogNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &brokertest.OmittingBucket{Bucket: mem.New("test")}
-		var o servicetest.Options
+		o := segmenting(1)
 		o.Bucket = b
-		n := servicetest.Start(t, o)
-		id := brokertest.ThreeSegments(n)
+		n := nodetest.StartNode(t, o)
+		id := threeSegments(n)
 		b.Hide("manifests/")
-		n.Restart(brokertest.Stops["clean stop"](n))
+		n.Restart(0)
 		brokertest.StartOf(t, n, id)
-		if spans, _, err := n.Broker.Reads().Locate(n.Context(), id, 0, 1<<20); err != nil || len(spans) != 3 {
+		if spans, _, err := n.Broker.Reads().Locate(n.Cluster().Context(), id, 0, 1<<20); err != nil || len(spans) != 3 {
 			t.Errorf("Locate = %d segments, %v, want 3", len(spans), err)
 		}
 	})
@@ -29,8 +29,8 @@ func TestReadsFindTheManifestThatTheLogNames(t *testing.T) {
 
 func TestRangeDownloadsCountAsReadBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
-		spans, _, err := n.Broker.Reads().Locate(n.Context(), brokertest.ThreeSegments(n), 0, 1<<20)
+		n := nodetest.StartNode(t, segmenting(1))
+		spans, _, err := n.Broker.Reads().Locate(n.Cluster().Context(), threeSegments(n), 0, 1<<20)
 		if err != nil || len(spans) == 0 {
 			t.Fatalf("Locate = %d segments, %v, want some", len(spans), err)
 		}
@@ -44,7 +44,7 @@ func TestRangeDownloadsCountAsReadBytes(t *testing.T) {
 			length += int64(block.Len)
 		}
 		want := brokertest.MetricSum(n.Broker, metric) + float64(length)
-		_, blocks, err := n.Broker.Reads().Blocks(n.Context(), key, spans[0].Blocks[0].At, length, func() meta.Offset { return 0 })
+		_, blocks, err := n.Broker.Reads().Blocks(n.Cluster().Context(), key, spans[0].Blocks[0].At, length, func() meta.Offset { return 0 })
 		if err != nil {
 			t.Fatal(err)
 		}

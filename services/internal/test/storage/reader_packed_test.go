@@ -11,16 +11,15 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
 func TestAHibernatingShardIsReadFromSlicesAndSegmentsWithoutWaking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{SharedBelow: 4 << 10, Sleep: time.Minute})
+		n := nodetest.StartNode(t, segmenting(1, "--hibernate-after=1m"))
 		id := n.Create("logs/app")
 		values := []string{"small", strings.Repeat("large", 2000), "small again", "last"}
 		var appended []broker.Result
@@ -33,10 +32,10 @@ func TestAHibernatingShardIsReadFromSlicesAndSegmentsWithoutWaking(t *testing.T)
 			return err == nil && row.State == catalog.ShardHibernating
 		}
 		brokertest.AwaitHibernation(n, 2*time.Minute, id)
-		if segments, packs := n.Keys("streams/"), n.Keys(pack.Folder); len(segments) != 1 || len(packs) == 0 {
+		if segments, packs := n.Cluster().Keys("streams/"), n.Cluster().Keys(pack.Folder); len(segments) != 1 || len(packs) == 0 {
 			t.Fatalf("segments = %q and packs = %q, want one segment and some packs", segments, packs)
 		}
-		n.Restart(brokertest.Stops["clean stop"](n))
+		n.Restart(0)
 
 		cursor, err := n.Broker.Reads().OpenAt(t.Context(), id, 0)
 		if err != nil {
@@ -91,7 +90,7 @@ func TestAFollowerReadsSlicesThatTheLeaderUploaded(t *testing.T) {
 
 func TestARecentTimeIsFoundWithoutThePacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{SharedBelow: 8 << 20})
+		n := nodetest.StartNode(t, options(1))
 		id := n.Create("logs/app")
 		n.Archive(id, "packed")
 		n.Append(id, "in the log")
@@ -105,7 +104,7 @@ func TestARecentTimeIsFoundWithoutThePacks(t *testing.T) {
 		n.Faults.Outage(bucket.ErrUnavailable)
 		defer n.Faults.Outage(nil)
 		for d, want := range []meta.Offset{last.First, last.First + 1} {
-			if at, err := cursor.FindTime(n.Context(), last.Time+meta.Micros(d)); err != nil || at != want {
+			if at, err := cursor.FindTime(n.Cluster().Context(), last.Time+meta.Micros(d)); err != nil || at != want {
 				t.Errorf("offset of the last append time plus %d = %d (error %v), want %d", d, at, err, want)
 			}
 		}

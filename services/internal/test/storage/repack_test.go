@@ -11,27 +11,23 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/problem"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-// threeBrokers has the settings of [brokertest.Compacting], and log files that are quick to search.
-var threeBrokers = nodetest.Options{Brokers: 3, Flags: []string{
-	"--shared-below=4KiB", "--segment-age=10s", "--sweep-interval=10s", "--sweep-grace=1s", "--wal-file-size=2MiB",
-}}
+// repacking has the settings of [brokertest.Compacting], and deletes replaced objects soon.
+func repacking(brokers int) nodetest.Options {
+	return options(brokers, brokertest.Compacting().Flags...).WithFlags("--sweep-grace=1s")
+}
 
 const compactorRound = 100 * time.Second
-
-// ownSegment returns a value that is too large for a pack.
-func ownSegment(text string) string { return text + strings.Repeat(".", 8<<10) }
 
 // Rows: S12. The stream has records in joined slices, in packs that wait for the index, in a
 // segment and only in the logs, and a snapshot holds it.
 func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
-	nodetest.Run(t, threeBrokers, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, repacking(3), func(t *testing.T, c *nodetest.Cluster) {
 		n := c.Nodes[0]
 		id, other := c.Create("logs/app", 1)[0], c.Create("logs/other", 1)[0]
 		kept := []string{"kept"}
@@ -61,7 +57,7 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 		}
 
 		c.Delete(id)
-		time.Sleep(brokertest.Size(3*compactorRound, compactorRound))
+		time.Sleep(nodetest.Sized(3*compactorRound, compactorRound))
 		copied, err := brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/copy", false)
 		if err != nil || len(c.Read(copied, 0)) != 24 {
 			t.Fatalf("undelete after a plain delete: %v, want the 24 records of the snapshot", err)
@@ -93,28 +89,26 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 
 func TestTheNextControllerContinuesTheCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, brokertest.Compacting())
+		c := nodetest.Start(t, repacking(3))
 		id := c.Nodes[0].Create("logs/app")
 		var values []string
 		for range 2 {
 			for range 10 {
 				values = append(values, fmt.Sprint("value ", len(values)))
-				c.Archive(id, values[len(values)-1])
+				c.Nodes.Archive(id, values[len(values)-1])
 			}
 			time.Sleep(2*compactorRound + compactorRound/2)
-			n := c.Nodes[0]
+			n := c.Any()
 			waiting, err := n.Store.PackIndex().WaitingPacks(t.Context())
-			if roots := n.Keys(pack.RootFolder); err != nil || waiting > 0 || len(roots) != 1 {
+			if roots := n.Cluster().Keys(pack.RootFolder); err != nil || waiting > 0 || len(roots) != 1 {
 				t.Fatalf("%d packs wait for the index (%v) and the roots are %v; want none and one root", waiting, err, roots)
 			}
-			brokertest.Want(t, c.Read(id, 0), values...)
+			brokertest.Want(t, c.Nodes.Read(id, 0), values...)
 			controller, err := n.Catalog.Controller(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			lost := c.Nodes[slices.IndexFunc(c.Nodes, func(n *servicetest.Node) bool { return n.ID == controller })]
-			lost.Kill()
-			c = c.Without(lost)
+			c.Node(controller).Kill()
 		}
 	})
 }
@@ -122,7 +116,7 @@ func TestTheNextControllerContinuesTheCompaction(t *testing.T) {
 // Rows: S11. A snapshot names a slice, and the manifest under that slice names a segment.
 func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, brokertest.Compacting())
+		n := nodetest.StartNode(t, repacking(1))
 		id := n.Create("logs/app")
 		alternate := func(name string) []string {
 			values := []string{ownSegment(name + " segment"), name + " slice"}
@@ -139,9 +133,9 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 		}
 		live := slices.Concat(alternate("live"), alternate("live"), alternate("live"))
 		n.Kill() // The next process finds the garbage by a scan.
-		n.Restart(nil)
+		n.Start()
 		time.Sleep(3 * compactorRound)
-		if found := brokertest.ObjectsHolding(t, n.Bucket, "trimmed segment"); len(found) > 0 {
+		if found := brokertest.ObjectsHolding(t, n.Cluster().Bucket, "trimmed segment"); len(found) > 0 {
 			t.Errorf("the trimmed segment is still in %v", found)
 		}
 		copied, err := brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/copy", false)
@@ -156,11 +150,11 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 		}
 		time.Sleep(3 * compactorRound)
 		for _, text := range []string{"pinned", "trimmed"} {
-			if found := brokertest.ObjectsHolding(t, n.Bucket, text); len(found) > 0 {
+			if found := brokertest.ObjectsHolding(t, n.Cluster().Bucket, text); len(found) > 0 {
 				t.Errorf("%s records are still in %v", text, found)
 			}
 		}
-		if manifests := n.Keys("manifests/"); len(manifests) != 2 {
+		if manifests := n.Cluster().Keys("manifests/"); len(manifests) != 2 {
 			t.Errorf("manifests = %v, want the newest two", manifests)
 		}
 		brokertest.Want(t, n.Read(id, 4), live...)
@@ -169,7 +163,7 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 
 func TestScansOfShardsInPacksShareTheirListings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, brokertest.Compacting())
+		n := nodetest.StartNode(t, repacking(1))
 		var ids []meta.ShardID
 		for i := range 40 {
 			ids = append(ids, n.Create(fmt.Sprint("small/", i)))
@@ -187,7 +181,7 @@ func TestScansOfShardsInPacksShareTheirListings(t *testing.T) {
 				largeListings.Add(1)
 			}
 		})
-		n.Restart(nil)
+		n.Start()
 		time.Sleep(time.Minute)
 		if err := n.Catalog.RestartAudit(t.Context()); err != nil {
 			t.Fatal(err)

@@ -3,7 +3,6 @@ package storage_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,59 +12,40 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal"
 )
-
-// wantRebuilt checks that every replica is healthy, and that each one can lead and serve
-// all records.
-func wantRebuilt(t *testing.T, c *servicetest.Cluster, id meta.ShardID, values []string) {
-	t.Helper()
-	time.Sleep(2 * time.Minute)
-	for _, n := range c.Nodes {
-		d, err := n.Broker.Describe(t.Context(), id)
-		if ailing := n.Broker.Ailing(); err != nil || len(ailing) > 0 || !slices.Contains(d.Row.Members, d.Self) {
-			t.Fatalf("broker %s is not a healthy member: %v, %v, %+v", n.ID, err, ailing, d)
-		}
-		if damage, err := n.Broker.Log().Verify(t.Context(), n.Broker.Number(id)); damage != nil || err != nil {
-			t.Fatalf("the log of broker %s is still corrupt: %v, %v", n.ID, damage, err)
-		}
-	}
-	for _, n := range c.Nodes {
-		c.Lead(n, id)
-		values = append(values, "led by "+string(n.ID))
-		n.Append(id, values[len(values)-1])
-		brokertest.Want(t, n.Read(id, 0), values...)
-	}
-}
 
 // A follower whose leader does not archive copies the leader's log again.
 func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := &brokertest.Journal{}
-		c := brokertest.Trio(t, servicetest.Options{Logger: j.Logger()}, func(_ int, o *servicetest.Options) {
-			o.Capture = func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error) {
+		o := options(3).With(nodetest.TuneTransport(func(_ *nodetest.Node, peers *node.Transport) {
+			peers.Capture = func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error) {
 				return nil, meta.Errorf(meta.ErrUnavailable, "uploads are refused")
 			}
-		})
+		}))
+		o.Logger = j.Logger()
+		c := nodetest.Start(t, o)
 		id := c.Nodes[0].Create("logs/app")
-		values := brokertest.Numbered(c.Append, id)
+		values := brokertest.Numbered(c.Nodes.Append, id)
 		_, follower, other := brokertest.Roles(t, c, id)
-		brokertest.Corrupt(t, follower.FS, "record-5.")
+		brokertest.Corrupt(t, follower.Disk, "record-5.")
 		other.Kill()
 		brokertest.ReadLocally(follower.Broker, id)
 		time.Sleep(time.Minute)
 		if j.Has("discarded a corrupt replica") || len(follower.Broker.Ailing()) != 1 {
 			t.Fatalf("with one other replica running, the corrupt one must be kept and reported:\n%s", j.End(10))
 		}
-		other.Restart(nil)
-		wantRebuilt(t, c, id, values)
+		other.Start()
+		awaitRebuilt(t, c, id, values)
 		if !j.Has("discarded a corrupt replica") {
 			t.Fatalf("the replica was not discarded:\n%s", j.End(10))
 		}
 		follower.Kill()
-		follower.Restart(nil)
+		follower.Start()
 		if ailing := follower.Broker.Ailing(); len(ailing) > 0 {
 			t.Fatalf("after a restart: %v", ailing)
 		}
@@ -73,20 +53,20 @@ func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 }
 
 func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
-	hurts := map[string]func(*testing.T, *servicetest.Node){
-		"entry":        func(t *testing.T, n *servicetest.Node) { brokertest.Corrupt(t, n.FS, "record-5.") },
-		"frame header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n.FS, wal.FactFrame, 8) },
-		"group header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n.FS, wal.FactGroup, 16) },
-		"checkpoint":   func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n.FS, wal.FactCheckpoint, 30) },
+	hurts := map[string]func(*testing.T, *nodetest.Node){
+		"entry":        func(t *testing.T, n *nodetest.Node) { brokertest.Corrupt(t, n.Disk, "record-5.") },
+		"frame header": func(t *testing.T, n *nodetest.Node) { brokertest.FlipFact(t, n.Disk, wal.FactFrame, 8) },
+		"group header": func(t *testing.T, n *nodetest.Node) { brokertest.FlipFact(t, n.Disk, wal.FactGroup, 16) },
+		"checkpoint":   func(t *testing.T, n *nodetest.Node) { brokertest.FlipFact(t, n.Disk, wal.FactCheckpoint, 30) },
 	}
 	stops := []string{"killed leader", "killed follower", "stopped follower"}
 	for name, hurt := range hurts {
-		for _, how := range brokertest.Size(stops, stops[:1]) {
+		for _, how := range nodetest.Sized(stops, stops[:1]) {
 			t.Run(name+" of a "+how, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := brokertest.Trio(t, servicetest.Options{})
+					c := nodetest.Start(t, options(3))
 					id := c.Nodes[0].Create("logs/app")
-					c.Append(id, "first")
+					c.Nodes.Append(id, "first")
 					leader, n, _ := brokertest.Roles(t, c, id)
 					if how == "killed leader" {
 						n = leader
@@ -94,7 +74,7 @@ func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
 					if err := n.Broker.Checkpoint(t.Context()); err != nil {
 						t.Fatal(err)
 					}
-					values := append([]string{"first"}, brokertest.Numbered(c.Append, id)...)
+					values := append([]string{"first"}, brokertest.Numbered(c.Nodes.Append, id)...)
 					if how == "stopped follower" {
 						if err := n.Stop(); err != nil {
 							t.Fatal(err)
@@ -102,8 +82,8 @@ func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
 					}
 					n.Kill()
 					hurt(t, n)
-					n.Restart(nil)
-					wantRebuilt(t, c, id, values)
+					n.Start()
+					awaitRebuilt(t, c, id, values)
 				})
 			})
 		}
@@ -113,31 +93,31 @@ func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
 // A replica that lost entries in the replay stays untrusted, also after another kill.
 func TestCutReplicaStaysUntrusted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, servicetest.Options{})
+		c := nodetest.Start(t, options(3))
 		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "first")
+		c.Nodes.Append(id, "first")
 		leader, follower, behind := brokertest.Roles(t, c, id)
 		behind.Kill()
-		values := append([]string{"first"}, brokertest.Numbered(c.Append, id)...)
+		values := append([]string{"first"}, brokertest.Numbered(c.Nodes.Append, id)...)
 		leader.Kill()
 		follower.Kill()
-		brokertest.Corrupt(t, follower.FS, "record-5.")
-		behind.Restart(nil)
+		brokertest.Corrupt(t, follower.Disk, "record-5.")
+		behind.Start()
 		for range 2 {
-			follower.Restart(nil)
-			if brokertest.AppendSoon(c, id, "too early") == nil {
+			follower.Start()
+			if brokertest.AppendSoon(c.Nodes, id, "too early") == nil {
 				t.Fatal("a leader was elected without the acknowledged records")
 			}
 			follower.Kill()
 		}
-		follower.Restart(nil)
-		leader.Restart(nil)
-		wantRebuilt(t, c, id, values)
+		follower.Start()
+		leader.Start()
+		awaitRebuilt(t, c, id, values)
 	})
 }
 
 // followAdvice abandons a shard as an error message says.
-func followAdvice(t *testing.T, err error, n *servicetest.Node, id meta.ShardID) meta.StorageID {
+func followAdvice(t *testing.T, err error, n *nodetest.Node, id meta.ShardID) meta.StorageID {
 	t.Helper()
 	self, _ := n.Broker.Identity()
 	if advice := fmt.Sprintf("varve shard abandon %s --shard 0 --lost %s", id.Stream, self.Storage); err == nil || !strings.Contains(err.Error(), advice) {
@@ -149,11 +129,13 @@ func followAdvice(t *testing.T, err error, n *servicetest.Node, id meta.ShardID)
 func TestSameCorruptionOnEveryReplicaWaitsForAnOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := &brokertest.Journal{}
-		c := brokertest.Trio(t, servicetest.Options{Logger: j.Logger()})
+		o := options(3)
+		o.Logger = j.Logger()
+		c := nodetest.Start(t, o)
 		id, other := c.Nodes[0].Create("logs/app"), c.Nodes[0].Create("logs/other")
-		values := brokertest.Numbered(c.Append, id)
+		values := brokertest.Numbered(c.Nodes.Append, id)
 		for _, n := range c.Nodes {
-			brokertest.Corrupt(t, n.FS, "record-5.")
+			brokertest.Corrupt(t, n.Disk, "record-5.")
 		}
 		brokertest.ReadLocally(c.Leader(id).Broker, id)
 		time.Sleep(2 * time.Minute)
@@ -162,19 +144,19 @@ func TestSameCorruptionOnEveryReplicaWaitsForAnOperator(t *testing.T) {
 		if after, _ := c.Nodes[0].Broker.Describe(t.Context(), id); after.Row.Epoch != before.Row.Epoch || j.Has("discarded a corrupt replica") {
 			t.Fatalf("epoch %d, then %d; want one leader and no replica discarded:\n%s", before.Row.Epoch, after.Row.Epoch, j.End(10))
 		}
-		c.Archive(other, "unharmed")
-		brokertest.Want(t, c.Read(id, 6), values[6:]...)
+		c.Nodes.Archive(other, "unharmed")
+		brokertest.Want(t, c.Nodes.Read(id, 6), values[6:]...)
 		var lost []meta.StorageID
 		for _, n := range c.Nodes {
 			lost = append(lost, followAdvice(t, n.Broker.Ailing()[id], n, id))
 		}
-		if err := c.Do(t.Context(), func(b *broker.Broker) error {
+		if err := c.Nodes.Do(t.Context(), func(b *broker.Broker) error {
 			_, err := b.Abandon(t.Context(), id, lost, false)
 			return err
 		}); err != nil {
 			t.Fatal(err)
 		}
-		wantRebuilt(t, c, id, values[:5])
+		awaitRebuilt(t, c, id, values[:5])
 	})
 }
 
@@ -184,7 +166,7 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 	for _, how := range []string{"running", "killed", "killed with a new storage id"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, servicetest.Options{})
+				n := nodetest.StartNode(t, options(1))
 				id, other := n.Create("logs/app"), n.Create("logs/other")
 				values := brokertest.Numbered(n.Append, id)
 				n.Append(other, "unharmed")
@@ -192,14 +174,14 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 				if how != "running" {
 					n.Kill()
 				}
-				brokertest.Corrupt(t, n.FS, "record-5.")
+				brokertest.Corrupt(t, n.Disk, "record-5.")
 				if how == "killed with a new storage id" {
-					if err := n.FS.Remove(n.Dir + "/run-state"); err != nil {
+					if err := n.Disk.Remove(n.Data() + "/run-state"); err != nil {
 						t.Fatal(err)
 					}
 				}
 				if how != "running" {
-					n.Restart(nil)
+					n.Start()
 				}
 				for range 2 { // the same after a checkpoint, an erasure and a restart
 					got, err := n.TryRead(t.Context(), id, 0)
@@ -212,23 +194,23 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 						brokertest.Want(t, n.Read(id, 6), values[6:]...)
 					}
 					time.Sleep(time.Minute)
-					if _, err := brokertest.Send(n, id, servicetest.Batch(batch.NoProducer(), "refused")); !broker.Waits(err) {
+					if _, err := brokertest.Send(n, id, nodetest.Batch(batch.NoProducer(), "refused")); !broker.Waits(err) {
 						t.Fatalf("append: %v, want a shard without a quorum", err)
 					}
 					followAdvice(t, n.Broker.Ailing()[id], n, id)
 					brokertest.Want(t, n.Read(other, 0), "unharmed")
-					if len(brokertest.FilesHolding(t, n.FS, "record-9.")) == 0 {
+					if len(brokertest.FilesHolding(t, n.Disk, "record-9.")) == 0 {
 						t.Fatal("the records after the corrupt one were destroyed")
 					}
 					n.Kill()
-					n.Restart(nil)
+					n.Start()
 				}
 				if done, err := n.Broker.Abandon(t.Context(), id, []meta.StorageID{first.Storage}, false); err != nil || done.Next != 5 {
 					t.Fatalf("abandon = %+v, %v, want 5 records kept", done, err)
 				}
 				n.Append(id, "new")
 				n.Kill()
-				n.Restart(nil)
+				n.Start()
 				n.Archive(id, "archived")
 				brokertest.Want(t, n.Read(id, 0), append(values[:5:5], "new", "archived")...)
 				if ailing := n.Broker.Ailing(); len(ailing) > 0 {
@@ -245,45 +227,43 @@ func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := servicetest.StartCluster(t, size, servicetest.Options{})
-				brokertest.AwaitBrokers(c)
+				c := nodetest.Start(t, options(size))
 				id := c.Nodes[0].Create("logs/app")
-				values := brokertest.Numbered(c.Append, id)
-				hurt := c.Nodes[:min(size, 2)]
+				values := brokertest.Numbered(c.Nodes.Append, id)
+				hurt, row := c.Nodes[:min(size, 2)], brokertest.Row(t, c.Nodes[0], id)
 				for _, n := range hurt {
 					n.Kill()
-					brokertest.FlipFact(t, n.FS, wal.FactFrame, 8)
+					brokertest.FlipFact(t, n.Disk, wal.FactFrame, 8)
 				}
-				for _, n := range c.Without(hurt...).Nodes { // a leader that keeps running would refill them
+				for _, n := range c.Nodes.Without(hurt...) { // a leader that keeps running would refill them
 					n.Kill()
-					n.Restart(nil)
+					n.Start()
 				}
 				for _, n := range hurt {
-					err := n.Open()
-					if brokertest.WantError(t, err, meta.ErrCorrupt); !strings.Contains(err.Error(), "varve wal salvage") || len(brokertest.FilesHolding(t, n.FS, "record-9.")) == 0 {
+					err := n.TryStart()
+					if brokertest.WantError(t, err, meta.ErrCorrupt); !strings.Contains(err.Error(), "varve wal salvage") || len(brokertest.FilesHolding(t, n.Disk, "record-9.")) == 0 {
 						t.Fatalf("error = %v, want the advice to salvage and the log unchanged", err)
 					}
 				}
 				var lost []meta.StorageID
-				row, err := c.Nodes[0].Catalog.Shard(t.Context(), id)
 				for _, n := range hurt {
-					if _, failed := wal.Salvage(n.FS, n.Dir, false); failed != nil || err != nil {
-						t.Fatal(failed, err)
+					if _, err := wal.Salvage(n.Disk, n.Data(), false); err != nil {
+						t.Fatal(err)
 					}
-					n.Restart(nil)
+					n.Start()
 					member, _ := row.Member(n.ID)
 					lost = append(lost, member.Storage)
 				}
 				if size == 1 {
 					values = values[:7]
-				} else if err := c.Do(t.Context(), func(b *broker.Broker) error {
+				} else if err := c.Nodes.Do(t.Context(), func(b *broker.Broker) error {
 					_, err := b.Abandon(t.Context(), id, lost, false)
 					return err
 				}); err != nil {
 					t.Fatal(err)
 				}
-				c.Append(id, "new")
-				brokertest.Want(t, c.Read(id, 0), append(values, "new")...)
+				c.Nodes.Append(id, "new")
+				brokertest.Want(t, c.Nodes.Read(id, 0), append(values, "new")...)
 			})
 		})
 	}

@@ -8,16 +8,16 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // A corrupt log can be archived only up to the corruption, so a shorter healthy log saves more.
 func TestAbandonPrefersTheLogThatIsReadableFurthest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, servicetest.Options{})
+		c := nodetest.Start(t, options(3))
 		id := c.Nodes[0].Create("logs/app")
-		values := brokertest.Numbered(c.Append, id)
+		values := brokertest.Numbered(c.Nodes.Append, id)
 		corrupt, healthy, gone := brokertest.Roles(t, c, id)
 		healthy.Kill()
 		corrupt.Append(id, "late")
@@ -25,16 +25,16 @@ func TestAbandonPrefersTheLogThatIsReadableFurthest(t *testing.T) {
 			t.Fatal(err)
 		}
 		var lost []meta.StorageID
-		for _, n := range []*servicetest.Node{corrupt, gone} {
+		for _, n := range []*nodetest.Node{corrupt, gone} {
 			self, _ := n.Broker.Identity()
 			lost = append(lost, self.Storage)
 			n.Kill()
 		}
-		brokertest.Corrupt(t, corrupt.FS, "record-5.")
-		corrupt.Restart(nil)
-		healthy.Restart(nil)
+		brokertest.Corrupt(t, corrupt.Disk, "record-5.")
+		corrupt.Start()
+		healthy.Start()
 		time.Sleep(time.Minute)
-		if err := c.Do(t.Context(), func(b *broker.Broker) error {
+		if err := c.Nodes.Do(t.Context(), func(b *broker.Broker) error {
 			_, err := b.Abandon(t.Context(), id, lost, false)
 			return err
 		}); err != nil {
@@ -54,32 +54,34 @@ func TestOnlyTheBrokersOwnLogIsSalvagedAutomatically(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := brokertest.Trio(t, servicetest.Options{})
+				c := nodetest.Start(t, options(3))
 				id := c.Nodes[0].Create("logs/app")
-				values := brokertest.Numbered(c.Append, id)
-				other := servicetest.Start(t, servicetest.Options{ID: "other"})
+				values := brokertest.Numbered(c.Nodes.Append, id)
+				other := nodetest.New(t, options(1)).Nodes[0]
+				other.ID = "other"
+				other.Start()
 				other.Append(other.Create("logs/only"), "the only replica")
 				other.Kill()
 				_, n, _ := brokertest.Roles(t, c, id)
 				n.Kill()
-				own, dir := n.FS, n.Dir
-				n.FS, n.Dir = other.FS, other.Dir
+				own := n.Disk
+				n.SetDisk(other.Disk)
 				remove := func(names []string) {
 					for _, name := range names {
-						if err := n.FS.Remove(n.Dir + "/" + name); err != nil {
+						if err := n.Disk.Remove(n.Data() + "/" + name); err != nil {
 							t.Fatal(err)
 						}
 					}
 				}
 				remove(removed)
-				err := n.Open()
-				if err == nil || !strings.Contains(err.Error(), "not rebuilt automatically") || len(brokertest.FilesHolding(t, n.FS, "the only replica")) == 0 {
+				err := n.TryStart()
+				if err == nil || !strings.Contains(err.Error(), "not rebuilt automatically") || len(brokertest.FilesHolding(t, n.Disk, "the only replica")) == 0 {
 					t.Fatalf("error = %v, want a refusal and the log unchanged", err)
 				}
-				n.FS, n.Dir = own, dir
+				n.SetDisk(own)
 				remove(removed[:min(2, len(removed))])
-				n.Restart(nil)
-				wantRebuilt(t, c, id, values)
+				n.Start()
+				awaitRebuilt(t, c, id, values)
 			})
 		})
 	}

@@ -10,20 +10,10 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
-
-// smallLogFiles have log files that are quick to search.
-var smallLogFiles = nodetest.Options{Brokers: 3, Flags: []string{"--wal-file-size=2MiB"}}
-
-// roles returns a shard's leader and its two followers.
-func roles(c *nodetest.Cluster, id meta.ShardID) (leader, one, two *nodetest.Node) {
-	leader = c.Leader(id)
-	return leader, leader.Others()[0], leader.Others()[1]
-}
 
 // awaitRebuilt waits until every replica is healthy, and checks that each one can lead and serve
 // all records.
@@ -44,11 +34,11 @@ func awaitRebuilt(t *testing.T, c *nodetest.Cluster, id meta.ShardID, values []s
 		synctest.Wait() // A former leader has heard that it was replaced.
 		c.Lead(n, id)
 		values = append(values, "led by "+string(n.ID))
-		a := broker.Append{Batch: servicetest.Batch(batch.NoProducer(), values[len(values)-1])}
-		if _, err := servicetest.SendTo(c.Context(), n.Broker, id, a); err != nil {
+		a := broker.Append{Batch: nodetest.Batch(batch.NoProducer(), values[len(values)-1])}
+		if _, err := nodetest.SendTo(c.Context(), n.Broker, id, a); err != nil {
 			t.Fatalf("appending at broker %s: %v", n.ID, err)
 		}
-		got, err := servicetest.ReadFrom(t.Context(), n.Broker, id, 0)
+		got, err := nodetest.ReadFrom(t.Context(), n.Broker, id, 0)
 		if err != nil {
 			t.Fatalf("reading at broker %s: %v", n.ID, err)
 		}
@@ -61,8 +51,8 @@ func TestCorruptLeaderResigns(t *testing.T) {
 		"archiving": func(_ *testing.T, c *nodetest.Cluster, id meta.ShardID, _ *nodetest.Node) []string {
 			// The leader resigns during the append, so it needs a producer that can repeat it.
 			c.Eventually("the record is archived", func() bool {
-				a := broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 1}, "archived"), Level: replica.Archive}
-				_, err := servicetest.SendTo(c.Context(), c.Leader(id).Broker, id, a)
+				a := broker.Append{Batch: nodetest.Batch(batch.Producer{ID: 1}, "archived"), Level: replica.Archive}
+				_, err := nodetest.SendTo(c.Context(), c.Leader(id).Broker, id, a)
 				return err == nil
 			})
 			return []string{"archived"}
@@ -82,11 +72,11 @@ func TestCorruptLeaderResigns(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			nodetest.Run(t, smallLogFiles, func(t *testing.T, c *nodetest.Cluster) {
+			nodetest.Run(t, options(3), func(t *testing.T, c *nodetest.Cluster) {
 				id := c.Create("logs/app", 1)[0]
 				values := brokertest.Numbered(c.Append, id)
 				time.Sleep(5 * time.Second) // the entries leave the leader's memory
-				leader, follower, _ := roles(c, id)
+				leader, follower, _ := brokertest.Roles(t, c, id)
 				brokertest.Corrupt(t, leader.Disk, "record-5.")
 				awaitRebuilt(t, c, id, append(values, meet(t, c, id, follower)...))
 			})
@@ -96,10 +86,10 @@ func TestCorruptLeaderResigns(t *testing.T) {
 
 // Each replica has another entry corrupt: together they still hold every record.
 func TestCorruptionOnEveryReplicaLosesNothing(t *testing.T) {
-	nodetest.Run(t, smallLogFiles, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, options(3), func(t *testing.T, c *nodetest.Cluster) {
 		id := c.Create("logs/app", 1)[0]
 		values := brokertest.Numbered(c.Append, id)
-		leader, one, two := roles(c, id)
+		leader, one, two := brokertest.Roles(t, c, id)
 		for i, n := range []*nodetest.Node{leader, one, two} {
 			brokertest.Corrupt(t, n.Disk, values[2+3*i])
 			brokertest.ReadLocally(n.Broker, id)
@@ -113,10 +103,10 @@ func TestCorruptionOnEveryReplicaLosesNothing(t *testing.T) {
 func TestIdleShardIsRepairedAfterItsLeaderRestarts(t *testing.T) {
 	for _, role := range []string{"leader", "follower"} {
 		t.Run("corrupt "+role, func(t *testing.T) {
-			nodetest.Run(t, smallLogFiles, func(t *testing.T, c *nodetest.Cluster) {
+			nodetest.Run(t, options(3), func(t *testing.T, c *nodetest.Cluster) {
 				id := c.Create("logs/app", 1)[0]
 				values := brokertest.Numbered(c.Append, id)
-				leader, corrupt, _ := roles(c, id)
+				leader, corrupt, _ := brokertest.Roles(t, c, id)
 				if role == "leader" {
 					corrupt = leader
 				}

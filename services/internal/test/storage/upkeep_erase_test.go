@@ -12,14 +12,12 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
-	"github.com/varve-io/varve/tiering"
 )
 
 func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--wal-file-size=2MiB"}}, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, options(3), func(t *testing.T, c *nodetest.Cluster) {
 		id, other := c.Create("logs/app", 1)[0], c.Create("logs/other", 1)[0]
 		var kept []string
 		for i := range 12 { // through several files, some of which are recycled
@@ -62,9 +60,8 @@ func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
 
 // A broker without a replica, which does not purge the stream either, has cached it.
 func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
-	cache := t.TempDir()
-	cached := func(text string) (found bool) {
-		_ = filepath.WalkDir(cache, func(name string, _ fs.DirEntry, _ error) error {
+	cached := func(n *nodetest.Node, text string) (found bool) {
+		_ = filepath.WalkDir(n.Data(), func(name string, _ fs.DirEntry, _ error) error {
 			b, _ := os.ReadFile(name) // directories and removed files hold nothing
 			found = found || bytes.Contains(b, []byte(text))
 			return nil
@@ -73,17 +70,13 @@ func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		// The writer is the controller, so its setting decides whether the reader gets a replica.
-		c := servicetest.StartCluster(t, 1, servicetest.Options{Copies: 1})
+		c := nodetest.Start(t, options(1, "--replicas=1"))
 		writer := c.Nodes[0]
 		id, other := writer.Create("logs/app"), writer.Create("logs/other")
 		writer.Archive(id, "secret.")
 		writer.Archive(other, "kept.")
-		reader := servicetest.Start(t, servicetest.Options{
-			World: servicetest.World{KV: writer.KV, Bucket: writer.Bucket}, ID: "z", Peers: c.Peers, Copies: 1,
-			Tiering: func(o *tiering.Options) {
-				o.DiskDir, o.DiskBytes, o.DiskFree = cache, 64<<20, func() (uint64, error) { return 1 << 30, nil }
-			},
-		})
+		reader := c.NewNode()
+		c.Start()
 		for range 2 {
 			for shard, value := range map[meta.ShardID]string{id: "secret.", other: "kept."} {
 				got, _ := reader.TryRead(t.Context(), shard, 0) // ends with the name of the leader
@@ -94,13 +87,13 @@ func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
 		if row, err := writer.Catalog.Shard(t.Context(), id); err != nil || len(row.Members) != 1 {
 			t.Fatalf("members = %v (error %v), want only the writer", row.Members, err)
 		}
-		if !cached("secret.") {
+		if !cached(reader, "secret.") {
 			t.Fatal("the reader has not cached the records")
 		}
 		writer.Delete(id)
-		brokertest.Await(t, time.Minute, "the cache to be erased", func() bool { return !cached("secret.") })
-		if cached("secret.") || !cached("kept.") {
-			t.Fatalf("deleted stream cached: %v, other stream cached: %v; want only the other", cached("secret."), cached("kept."))
+		brokertest.Await(t, time.Minute, "the cache to be erased", func() bool { return !cached(reader, "secret.") })
+		if cached(reader, "secret.") || !cached(reader, "kept.") {
+			t.Fatalf("deleted stream cached: %v, other stream cached: %v; want only the other", cached(reader, "secret."), cached(reader, "kept."))
 		}
 	})
 }
