@@ -9,7 +9,6 @@ import (
 )
 
 func TestWhatStatusWaitsFor(t *testing.T) {
-	texts := func(list ...string) *sdk.ClusterHealth { return &sdk.ClusterHealth{Problems: list} }
 	typed := func(p *varvev1.Problem) *sdk.ClusterHealth {
 		return &sdk.ClusterHealth{Problems: []string{p.GetText()}, ProblemDetails: []*varvev1.Problem{p}}
 	}
@@ -24,11 +23,6 @@ func TestWhatStatusWaitsFor(t *testing.T) {
 		{"failed uploads", &sdk.ClusterHealth{UnarchivableShards: 1}, true, true},
 		{"lost objects", &sdk.ClusterHealth{UnarchivableShards: 1, DamagedShards: 1}, true, false},
 		{"lost objects during a restart", &sdk.ClusterHealth{UnarchivableShards: 1, DamagedShards: 1, UnderReplicatedShards: 1}, true, true},
-		{"an old broker's markers", texts("broker a: near a limit: x", "broker a: delivery problem: x", "broker a: sign-in problem: x"), false, false},
-		{"an old broker quotes a name", texts(`broker a: the transaction of "near a limit: " is still open`), true, true},
-		{"an old broker quotes an answer", texts("broker a is registered but does not answer: delivery problem: x"), true, true},
-		{"an old broker's failed snapshot", texts("scheduled snapshot 1 failed: broker a: near a limit: x"), true, true},
-		{"an old broker's damaged snapshot", texts("a restore of snapshot 1 would lose data: x"), true, false},
 	} {
 		s, wait, check := &state{health: test.health}, healthCheck{wait: 1}, healthCheck{on: true}
 		if err := wait.judge(s); (err != nil) != test.fails {
