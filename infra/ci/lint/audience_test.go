@@ -8,7 +8,7 @@ import (
 
 // forApplications lists the public packages that applications use. The others are public because
 // they were released that way.
-var forApplications = []string{"sdk", "sdk/batch", "sdk/proto/...", "services/servicetest"}
+var forApplications = []string{"sdk", "sdk/batch", "sdk/proto/..."}
 
 // notForApplications is the sentence that the others have in their package doc.
 const notForApplications = "Applications do not need this package; they use package sdk."

@@ -9,7 +9,7 @@ import (
 )
 
 // harnesses are the packages that run brokers inside a test.
-var harnesses = []string{"services/internal/test/nodetest", "services/servicetest/brokertest", "services/servicetest"}
+var harnesses = []string{"services/internal/test/nodetest"}
 
 // besideProductCode lists the packages of the product whose own tests may run brokers, each with its reason.
 var besideProductCode = map[string]string{

@@ -104,7 +104,6 @@ var rooms = []room{
 	{path: "services/internal/feature/feed", may: []string{"meta", "meta/catalog", "meta/entry", "sdk/batch", "services/internal/feature/queue", "services/internal/replica", "services/internal/base/run", "services/internal/storage/reader"}, tests: belowBroker},
 	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/recovery/outdated", "services/internal/feature/feed", "services/internal/storage/tombstone", "services/internal/feature/transaction", "services/internal/recovery/scrub", "services/internal/storage/expiry", "services/internal/feature/queue", "services/internal/storage/archive", "services/internal/storage/repack", "services/internal/base/limit/credit", "services/internal/storage/gc", "services/internal/storage/repair", "services/internal/base/ttlcache", "services/internal/storage/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/cluster/control"})},
 	{path: "services/internal/cluster/control", may: lower, tests: fakes},
-	{path: "services/servicetest/brokertest", may: slices.Concat(inBroker, recovering, []string{"meta/catalog/catalogtest", "services/internal/storage/archive", "services/internal/cluster/control"})},
 
 	{path: "services/internal/base/problem"},
 	{path: "services/internal/api/health", may: []string{"services/internal/cluster/fitness", "services/internal/feature/feed", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
@@ -150,7 +149,6 @@ var rooms = []room{
 	{path: "services/internal/test/nodetest", may: []string{"..."}},
 	{path: "services/internal/test", tests: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
-	{path: "services/servicetest", may: []string{"..."}},
 	{path: "services/bench", tests: []string{"..."}},
 
 	{path: "loadtest", may: []string{"sdk/...", "loadtest/runner/local"}},
@@ -214,7 +212,7 @@ var tools = []string{"meta/catalog/catalogtest", "infra/testkit/middlebox", "inf
 var catalogTypes = []string{"meta/kvstore", "meta/catalog/paged"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
-var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/store/minio", "services/servicetest", "services/internal/node", "services/internal/test/nodetest", "services/servicetest/brokertest"}
+var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/store/minio", "services/internal/node", "services/internal/test/nodetest"}
 
 // belowBroker is what tests may import that run a component without a broker.
 var belowBroker = slices.Concat(lower, []string{"meta/memkv", "tiering/bucket/..."})

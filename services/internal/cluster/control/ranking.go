@@ -2,16 +2,12 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
 )
-
-// Probe is a [fitness.Probe] whose answer has no report. Package servicetest offers it.
-type Probe func(ctx context.Context, broker catalog.BrokerRow) error
 
 // Ranking makes the choices of this package prefer fit brokers. In the zero value all are fit.
 type Ranking struct{ *fitness.Monitor }
