@@ -57,16 +57,6 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 // than the time that a broker waits for another's description.
 const describeTimeout = 3 * time.Second
 
-// Copy describes a broker's replica of a shard. Package servicetest has this type in its released
-// signatures, so it cannot be an alias.
-type Copy repair.Copy
-
-// survey is [Cluster.Survey] with the result type of package repair.
-func (c *Cluster) survey(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*repair.Copy, error) {
-	found, err := c.Survey(ctx, of, id)
-	return (*repair.Copy)(found), err
-}
-
 // Source names the data from which an abandoned shard continues.
 type Source = repair.Source
 
@@ -101,7 +91,7 @@ func surveyReplicas(ctx context.Context, b *Broker, d Description) []repair.Copy
 		return list
 	}
 	others := slices.DeleteFunc(slices.Clone(b.registry.All()), func(r catalog.BrokerRow) bool { return r.ID == b.self.Broker })
-	return append(list, repair.SurveyAll(ctx, b.opts.Cluster.survey, others, d.Row.ID, b.opts.Logger)...)
+	return append(list, repair.SurveyAll(ctx, b.opts.Cluster.Survey, others, d.Row.ID, b.opts.Logger)...)
 }
 
 // Abandon is the operator's word that a shard goes on without its members: in the

@@ -11,6 +11,8 @@ import (
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
+	"github.com/varve-io/varve/services/internal/storage/repair"
 )
 
 // Cluster is what a broker needs to work together with others. All fields but Zone
@@ -27,9 +29,9 @@ type Cluster struct {
 	// Successor chooses whom a shard's next epoch is granted.
 	Successor func(row catalog.ShardRow, brokers []catalog.BrokerRow, not meta.BrokerID) (catalog.BrokerRow, bool)
 	// Survey asks another broker for its copy of a shard; nil where it holds none.
-	Survey func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*Copy, error)
+	Survey func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*repair.Copy, error)
 	// Capture asks another broker for shards that it leads, see [snapshot.Service.Capture].
-	Capture func(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]Captured, error)
+	Capture func(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]snapshot.Captured, error)
 	// Fitness knows which brokers are demoted. If it is nil, none is.
 	Fitness *fitness.Monitor
 	// Lease is [membership.Options.Lease], and may be zero.

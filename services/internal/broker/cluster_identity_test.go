@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/repair"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
@@ -205,7 +206,7 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 		var split atomic.Bool
 		c := trio(t, nodetest.Options{Logger: j.Logger()}, w.wrap, nodetest.TuneTransport(func(_ *nodetest.Node, calls *node.Transport) {
 			survey := calls.Survey
-			calls.Survey = func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*broker.Copy, error) {
+			calls.Survey = func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*repair.Copy, error) {
 				if split.Load() {
 					return nil, meta.Errorf(meta.ErrUnavailable, "out of reach")
 				}

@@ -99,7 +99,7 @@ func (c *components) build(b *Broker) {
 	})
 	c.snapshots = snapshot.New(snapshot.Options{
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
-		Broker: b.self.Broker, Boot: b.boot, CaptureOn: captureOn(cluster.Capture),
+		Broker: b.self.Broker, Boot: b.boot, CaptureOn: cluster.Capture,
 	})
 	c.tombstones = tombstone.NewWriter(o.Store)
 	c.census = catalog.NewCensus(o.Catalog)

@@ -28,7 +28,7 @@ func (b *Broker) openLog(ctx context.Context) (*wal.Log, *replay, error) {
 	if !errors.Is(cause, meta.ErrCorrupt) || b.opts.Cluster == nil {
 		return log, found, cause
 	}
-	done, err := repair.Salvage{Log: o, Catalog: b.opts.Catalog, Survey: b.opts.Cluster.survey}.Run(ctx, cause)
+	done, err := repair.Salvage{Log: o, Catalog: b.opts.Catalog, Survey: b.opts.Cluster.Survey}.Run(ctx, cause)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -34,7 +34,7 @@ func (h repairHost) Reachable() []catalog.BrokerRow {
 }
 
 func (h repairHost) Survey(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*repair.Copy, error) {
-	return h.b.opts.Cluster.survey(ctx, of, id)
+	return h.b.opts.Cluster.Survey(ctx, of, id)
 }
 
 func (h repairHost) Successor(row catalog.ShardRow, among []catalog.BrokerRow) (catalog.BrokerRow, bool) {

@@ -12,34 +12,6 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// Captured is a shard in a snapshot. Package servicetest has this type in its released signatures,
-// so it is defined here: the API check takes an alias into another package for a different type.
-type Captured snapshot.Captured
-
-// Capture is [snapshot.Service.Capture] with the result type of [Cluster.Capture].
-func (b *Broker) Capture(ctx context.Context, ids []meta.ShardID) []Captured {
-	return convertCaptured[Captured](b.Snapshots().Capture(ctx, ids))
-}
-
-// captureOn adapts [Cluster.Capture], which may be nil, to the snapshot service.
-func captureOn(capture func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]Captured, error)) func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]snapshot.Captured, error) {
-	if capture == nil {
-		return nil
-	}
-	return func(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]snapshot.Captured, error) {
-		got, err := capture(ctx, of, ids)
-		return convertCaptured[snapshot.Captured](got), err
-	}
-}
-
-func convertCaptured[To, From Captured | snapshot.Captured](in []From) []To {
-	out := make([]To, len(in))
-	for i, c := range in {
-		out[i] = To(c)
-	}
-	return out
-}
-
 // snapshotHost implements [snapshot.Host].
 type snapshotHost struct{ b *Broker }
 

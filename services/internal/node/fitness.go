@@ -24,11 +24,9 @@ func (n *Node) runFitness(ctx context.Context) error {
 		Registered: n.Broker.Registry().All, Connected: n.Broker.Connected, StepAside: n.Broker.StepAside,
 	}
 	h.Member, _ = n.Backend.KV.(fitness.CatalogMember)
-	if n.opts.Transport.Reports {
-		h.Sensors = map[fitness.Part]fitness.Sensor{
-			fitness.Disk:   {Check: n.checkDiskSpace, Probe: n.probeDisks},
-			fitness.Bucket: n.Backend.Bucket.Sensor(self.Broker),
-		}
+	h.Sensors = map[fitness.Part]fitness.Sensor{
+		fitness.Disk:   {Check: n.checkDiskSpace, Probe: n.probeDisks},
+		fitness.Bucket: n.Backend.Bucket.Sensor(self.Broker),
 	}
 	n.fitness.Run(ctx, h)
 	return nil

@@ -25,10 +25,12 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/node/backend"
 	"github.com/varve-io/varve/services/internal/recovery/outdated"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/certs"
 	"github.com/varve-io/varve/services/internal/security/clientcert"
 	"github.com/varve-io/varve/services/internal/security/oidc"
+	"github.com/varve-io/varve/services/internal/storage/repair"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/wal/vfs"
@@ -77,12 +79,9 @@ type Options struct {
 type Transport struct {
 	Connect func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network
 	Probe   fitness.Probe
-	Survey  func(context.Context, catalog.BrokerRow, meta.ShardID) (*broker.Copy, error)
-	Capture func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error)
+	Survey  func(context.Context, catalog.BrokerRow, meta.ShardID) (*repair.Copy, error)
+	Capture func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]snapshot.Captured, error)
 	Mover   control.Mover
-
-	// Reports says that the answers to Probe carry reports. Without them, the disk and the bucket are not probed.
-	Reports bool
 
 	Unhealthy func(context.Context) (string, error)
 	Load      func(context.Context, catalog.BrokerRow) (load.Report, error)

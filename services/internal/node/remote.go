@@ -15,9 +15,10 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/repair"
 )
 
 const (
@@ -98,7 +99,7 @@ func errorDetail(err error) *varvev1.ErrorDetail {
 }
 
 // survey returns a broker's replica of a shard, or nil if it has none.
-func (r *remote) survey(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*broker.Copy, error) {
+func (r *remote) survey(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*repair.Copy, error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	request := &varvev1.DescribeShardRequest{Stream: id.Stream.String(), Incarnation: (*uint64)(&id.Incarnation), Shard: id.Shard}
@@ -110,7 +111,7 @@ func (r *remote) survey(ctx context.Context, of catalog.BrokerRow, id meta.Shard
 		return nil, err
 	}
 	storage, err := meta.ParseStorageID(held.GetMember().GetStorage())
-	return &broker.Copy{
+	return &repair.Copy{
 		Member: meta.Member{Broker: of.ID, Storage: storage}, Lineage: meta.Lineage(held.GetLineage()),
 		Whole: !held.GetStranger() && held.GetRole() != replica.Stopped.String() && held.GetRole() != replica.Poisoned.String(),
 		Epoch: meta.Epoch(held.GetLastEpoch()), Last: meta.LSN(held.GetLastLsn()),
@@ -132,7 +133,7 @@ func (r *remote) Move(ctx context.Context, leader catalog.BrokerRow, id meta.Sha
 }
 
 // capture asks a broker to archive shards that it leads, and returns their state.
-func (r *remote) capture(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]broker.Captured, error) {
+func (r *remote) capture(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]snapshot.Captured, error) {
 	request := &varvev1.CaptureShardsRequest{}
 	for _, id := range ids {
 		request.Shards = append(request.Shards, &varvev1.ShardName{Stream: id.Stream.String(), Incarnation: uint64(id.Incarnation), Shard: id.Shard})
@@ -141,7 +142,7 @@ func (r *remote) capture(ctx context.Context, of catalog.BrokerRow, ids []meta.S
 		return c.CaptureShards(ctx, request)
 	})
 	got := response.GetShards()
-	out := make([]broker.Captured, min(len(got), len(ids)))
+	out := make([]snapshot.Captured, min(len(got), len(ids)))
 	for i := range out {
 		out[i] = captured(ids[i], got[i])
 	}
@@ -151,7 +152,7 @@ func (r *remote) capture(ctx context.Context, of catalog.BrokerRow, ids []meta.S
 // captured decodes the state of one shard. A shard without a manifest has no lineage here: the
 // message's field is the manifest's, and released brokers take any value in it for a manifest.
 // Package snapshot adds the lineage from the catalog.
-func captured(id meta.ShardID, s *varvev1.CapturedShard) (c broker.Captured) {
+func captured(id meta.ShardID, s *varvev1.CapturedShard) (c snapshot.Captured) {
 	base := catalog.Base{
 		Through: meta.LSN(s.GetThrough()), Lineage: meta.Lineage(s.GetLineage()), Mark: meta.LSN(s.GetMark()), Next: meta.Offset(s.GetNextOffset()),
 	}

@@ -164,7 +164,7 @@ func (s *server) openProtocols(advertised string) (_ http.Handler, err error) {
 // transport reaches the other brokers over the network.
 func (s *server) transport() Transport {
 	return Transport{
-		Probe: s.remote.probe, Reports: true, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote, Unhealthy: s.unhealthy,
+		Probe: s.remote.probe, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote, Unhealthy: s.unhealthy,
 		Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
 			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log, Dialer: s.remote.dialer})
 			return s.peers

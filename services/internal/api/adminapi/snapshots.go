@@ -8,7 +8,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -193,7 +192,7 @@ func (s ShardName) id() (meta.ShardID, error) {
 }
 
 // Captured is the archived state of one shard, or the error that prevented archiving it.
-type Captured = broker.Captured
+type Captured = snapshot.Captured
 
 // Capture archives shards that this broker leads, for the broker that is taking a snapshot. It
 // returns one result for each shard, in order.
@@ -211,5 +210,5 @@ func (s Snapshots) Capture(ctx context.Context, by api.Caller, shards []ShardNam
 			return nil, err
 		}
 	}
-	return s.broker.Capture(ctx, ids), nil
+	return s.broker.Snapshots().Capture(ctx, ids), nil
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -47,9 +47,9 @@ func TestSnapshotThatReadsBackCorruptIsNotKept(t *testing.T) {
 func TestSnapshotWithAnInvalidRowNeverGetsADescriptor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		invalidRows := nodetest.TuneTransport(func(_ *nodetest.Node, peers *node.Transport) {
-			peers.Capture = func(_ context.Context, _ catalog.BrokerRow, ids []meta.ShardID) ([]broker.Captured, error) {
+			peers.Capture = func(_ context.Context, _ catalog.BrokerRow, ids []meta.ShardID) ([]snapshot.Captured, error) {
 				withoutEpoch := catalog.Asleep(ids[0], meta.NewLineage(1, 0), 0, catalog.Base{})
-				return []broker.Captured{{Row: withoutEpoch}}, nil
+				return []snapshot.Captured{{Row: withoutEpoch}}, nil
 			}
 		})
 		c := nodetest.Start(t, nodetest.Options{Brokers: 3, Tune: invalidRows})

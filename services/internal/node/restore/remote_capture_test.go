@@ -34,7 +34,7 @@ func TestSnapshotHasTheLineageOfAnEmptyShardLedElsewhere(t *testing.T) {
 func emptyShardAndFollower(t *testing.T, c *nodetest.Cluster) (meta.ShardID, *nodetest.Node) {
 	t.Helper()
 	id := c.Nodes[0].Create("empty")
-	lead := func(b *broker.Broker) error { return b.Capture(t.Context(), []meta.ShardID{id})[0].Err }
+	lead := func(b *broker.Broker) error { return b.Snapshots().Capture(t.Context(), []meta.ShardID{id})[0].Err }
 	if err := c.Nodes.Do(c.Context(), lead); err != nil {
 		t.Fatal(err)
 	}

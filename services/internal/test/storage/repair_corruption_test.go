@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal"
@@ -23,7 +24,7 @@ func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := &brokertest.Journal{}
 		o := options(3).With(nodetest.TuneTransport(func(_ *nodetest.Node, peers *node.Transport) {
-			peers.Capture = func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error) {
+			peers.Capture = func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]snapshot.Captured, error) {
 				return nil, meta.Errorf(meta.ErrUnavailable, "uploads are refused")
 			}
 		}))
