@@ -35,7 +35,9 @@ func (n *node) controlWithCensus() *listedRows {
 	w, rows := n.w, &listedRows{KV: n.w.kv}
 	w.opt.Census = catalog.NewCensus(w.cat)
 	w.tasks.Go(func() { _ = w.opt.Census.Run(w.t.Context()) })
-	n.control(w.open(rows, catalog.Twins{}))
+	cat := w.open(rows, catalog.Twins{})
+	rows.Store(0) // Opening the catalog has read the features.
+	n.control(cat)
 	return rows
 }
 

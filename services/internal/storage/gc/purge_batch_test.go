@@ -6,20 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
-
-// startBatchingRig returns a rig whose catalog allows batches of tombstones.
-func startBatchingRig(t *testing.T) *rig {
-	kv := memkv.New(memkv.Options{})
-	cluster := catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}
-	_, err := catalog.Initialize(t.Context(), kv, cluster)
-	must(t, err)
-	return startRigOn(t, kv, 0)
-}
 
 // deleteInWaves deletes more groups of streams than the pace allows batches. After each group, it lets the collector
 // do all that needs no timer of the pace.
@@ -34,7 +22,7 @@ func (r *rig) deleteInWaves(prefix string, objects int) {
 
 func TestPurgesOfStreamsWithObjectsDoNotWaitForAFullBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startBatchingRig(t)
+		r := startRig(t, 0)
 		r.deleteInWaves("large", 1)
 		r.wantObjects("streams/", 0)
 		r.wantGauge("varve_gc_open_purges", 0, 0)
@@ -43,7 +31,7 @@ func TestPurgesOfStreamsWithObjectsDoNotWaitForAFullBatch(t *testing.T) {
 
 func TestPurgesOfStreamsWithoutObjectsShareBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startBatchingRig(t)
+		r := startRig(t, 0)
 		r.deleteStreams("large", 1, 1)
 		time.Sleep(gatherFor)
 		r.faults.ResetCounts()

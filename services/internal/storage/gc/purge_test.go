@@ -89,7 +89,7 @@ func startRig(t *testing.T, perKey time.Duration) *rig {
 func startRigOn(t *testing.T, kv kvstore.KV, perKey time.Duration) *rig {
 	r := &rig{t: t, objects: mem.New("test"), metrics: prometheus.NewRegistry()}
 	r.faults = fault.New(slowBucket{r.objects, perKey})
-	cluster, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1})
+	cluster, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1})
 	must(t, err)
 	r.catalog, err = catalog.Open(t.Context(), kv, catalog.Options{})
 	must(t, err)
@@ -181,7 +181,7 @@ func TestTombstonesAreWrittenWhilePurgesAreStuck(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.deleteStreams("late", 1, 1)
 		time.Sleep(time.Second)
-		r.wantObjects("tombstones/", 2*purgeWorkers+1)
+		r.wantObjects("tombstones/logs/late", 1)
 		r.wantGauge("varve_unwritten_tombstones", 0, 0)
 		r.wantGauge("varve_gc_open_purges", 2*purgeWorkers+1, 2*purgeWorkers+1)
 		r.wantGauge("varve_gc_oldest_purge_age_seconds", 60, 62)
@@ -195,9 +195,10 @@ func TestTombstonesAreWrittenWhilePurgesAreStuck(t *testing.T) {
 func TestNothingIsPurgedBeforeItsTombstone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startRig(t, 0)
-		allow := r.faults.Inject(fault.Fault{Op: fault.Put, Key: "tombstones/logs/refused", Times: -1, Before: bucket.ErrDenied})
-		r.deleteStreams("refused", 3, 1)
 		r.deleteStreams("fine", 3, 1)
+		time.Sleep(time.Minute)
+		allow := r.faults.Inject(fault.Fault{Op: fault.Put, Key: "tombstones/", Times: -1, Before: bucket.ErrDenied})
+		r.deleteStreams("refused", 3, 1)
 		time.Sleep(5 * time.Minute)
 		r.wantObjects("streams/logs/refused", 3)
 		r.wantObjects("streams/logs/fine", 0)
@@ -212,11 +213,11 @@ func TestNothingIsPurgedBeforeItsTombstone(t *testing.T) {
 func TestPurgesRunInParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startRig(t, 0)
-		r.faults.Inject(fault.Fault{Op: fault.List, Key: "manifests/", Times: -1, Delay: time.Minute})
+		r.faults.Inject(fault.Fault{Op: fault.Delete, Key: "streams/", Times: -1, Delay: time.Minute})
 		r.deleteStreams("s", 2*purgeWorkers, 1)
-		time.Sleep(time.Second)
+		time.Sleep(gatherFor + time.Second)
 		r.faults.Clear()
-		if got := r.faults.Count(fault.List); got < purgeWorkers {
+		if got := r.faults.Count(fault.Delete); got < purgeWorkers {
 			t.Errorf("%d purges have begun while none has ended, want %d", got, purgeWorkers)
 		}
 	})
