@@ -17,17 +17,24 @@ func checkBackup(ctx context.Context, b builds, dir string) error {
 	}
 	s.largeBatches = true
 	first, continued := filepath.Join(dir, "first"), filepath.Join(dir, "continued")
-	// copyAfter changes the cluster and copies it. The other build must find the copy complete.
-	copyAfter := func(c cli, other string, changes ...string) error {
-		return errors.Join(c.all(ctx, changes...), c.run(ctx, "backup copy --to", "dir://"+continued).failure(),
-			cli{binary: other}.run(ctx, "backup verify --deep --from", "dir://"+continued).failure())
+	// copyAfter changes the cluster and copies it. Each build that can read the copy must find it complete.
+	copyAfter := func(c cli, changes ...string) error {
+		if err := c.all(ctx, changes...); err != nil {
+			return err
+		}
+		if err := c.run(ctx, "backup copy --to", "dir://"+continued).failure(); err != nil {
+			return err
+		}
+		return together(b.readers(), func(binary string) error {
+			return cli{binary: binary}.run(ctx, "backup verify --deep --from", "dir://"+continued).failure()
+		})
 	}
 	d := newDataset(b, "copied", s.kafka)
 	err = s.serve(ctx, b.old, killed, func(c cli) error {
 		if err := errors.Join(c.all(ctx, "namespace create app", "namespace create "+kafkaNamespace), d.write(ctx, c)); err != nil {
 			return err
 		}
-		return copyAfter(c, b.head, "stream create app/s", "old | append app/s", "stream create app/purged", "x | append app/purged")
+		return copyAfter(c, "stream create app/s", "old | append app/s", "stream create app/purged", "x | append app/purged")
 	})
 	if err != nil {
 		return fmt.Errorf("copying with the release: %w", err)
@@ -36,7 +43,7 @@ func checkBackup(ctx context.Context, b builds, dir string) error {
 		return err
 	}
 	err = s.serve(ctx, b.head, killed, func(c cli) error {
-		return copyAfter(c, b.old, "new | append app/s", "stream delete app/purged --purge --yes")
+		return copyAfter(c, "new | append app/s", "stream delete app/purged --purge --yes")
 	})
 	if err != nil {
 		return fmt.Errorf("continuing the copy: %w", err)

@@ -19,8 +19,7 @@ func equal[T comparable](what string, got, want T) error {
 	return nil
 }
 
-// A surface is what programs may rely on: a description for each name, such as the type of a
-// JSON field.
+// A surface is what must stay the same: a description for each name, such as the value of a JSON field.
 type surface map[string]string
 
 // keptBy returns an error for each name that is gone or changed in a later surface.
@@ -65,17 +64,6 @@ func walkJSON(text string, index func(int) string, visit func(path string, v any
 		}
 		walk(index(i), v)
 	}
-}
-
-// jsonFields returns the type of each field in a command's output. A null has no type. The forecast of a full log is left
-// out, because a status has it only if the log has grown lately, which depends on the speed of the machine.
-func jsonFields(text string) (surface, error) {
-	s := surface{}
-	return s, walkJSON(text, func(int) string { return "[]" }, func(path string, v any) {
-		if v != nil && !strings.Contains(path, ".logForecast") {
-			s[path] = fmt.Sprintf("%T", v)
-		}
-	})
 }
 
 // computed matches the figures of a queue that are computed for each description, and not stored.

@@ -1,10 +1,10 @@
 // Command upgrade is `make test-upgrade`. It builds every release from the repository's history
-// and checks that this tree keeps two promises to each: stored data opens whole, and programs keep
-// working.
+// and checks two promises of this tree: the stored data of each release opens whole, and a program
+// that follows the manual of the last release keeps working.
 //
 //	open      this tree opens a data directory, catalog and bucket in which the release has used
-//	          each of its features, and the release opens them again afterwards
-//	restore   this tree restores such a bucket, and the release can run the result
+//	          each of its features, and 0.5.0 opens them again afterwards
+//	restore   this tree restores such a bucket, and 0.5.0 can run the result
 //	settings  a restore from a bucket without a journal says that the settings may be old, and nothing
 //	          expires until the operator confirms them
 //	journal   this tree opens and restores the release's newest settings, purges, repaired gaps and
@@ -18,28 +18,29 @@
 //	          a Kafka group keeps its members of both protocols
 //	paged     this tree opens and restores streams whose rows the release has packed into pages
 //	golden    no golden file is gone or changed, although it may have moved
-//	rolling   three brokers are upgraded, rolled back and upgraded again under verified load; after
-//	          the finalization backup copies work, and a release of a lower format level is refused
-//	pages     three brokers with 100,000 streams are upgraded and finalized under load, and the
-//	          controller is killed while it packs their rows; -quick leaves this check out
-//	commands  the release's commands and SDK work against this tree, and no exit code, JSON field,
-//	          metric, HTTP route or version of a Kafka request is gone or changed
-//	shards    the commands and SDK of format level 1 work, or fail clearly, on a stream that grows or
-//	          has more than 64 shards
-//	transactions
-//	          the release's commands read only the committed records of this tree's transactions
-//	copied    the release's commands read a stream that was copied from Kafka, with its gaps
-//	python, typescript
-//	          the release's SDK works through an upgrade, and no exported name or parameter is gone
-//	flags     no command or flag is gone or changed
-//	go-api    no exported Go name is gone or changed (apidiff)
-//	protobuf  no protobuf definition is gone or changed (buf breaking)
 //
-// The checks from open to golden cover stored data. With -quick, only the last release gets the others,
-// and only it opens the data again after this tree.
+// The first start of this tree finalizes format level 5. These checks are for the releases below it:
+//
+//	full-stop three brokers stop and start again with this tree, and the release is refused afterwards
+//	waiting   this tree waits beside two brokers of the release, names them, and changes nothing
+//	pages     after a full stop of three brokers with 100,000 streams, the controller is killed under
+//	          load while it packs their rows
+//
+// These checks are for 0.5.0:
+//
+//	rolling   three brokers are upgraded, rolled back and upgraded again under verified load, and the
+//	          release's commands and Go SDK work at each step; after the finalization backup copies
+//	          work, and the release is refused
+//	python, typescript
+//	          the release's SDK works through an upgrade
+//	manual-sh, manual-go, manual-py, manual-ts
+//	          the examples of the release's manual work with this tree's server, commands and SDKs,
+//	          after the steps of the changelog that exceptions.go lists
+//
+// -quick leaves out pages, and runs full-stop and waiting only for 0.4.0.
 //
 // Several checks run at a time, and each prints one line. If any fails, the exit code is 1 and
-// the logs are kept. The source, binaries, SDKs and exported names of each release are kept in the user's
+// the logs are kept. The source, binaries and SDKs of each release are kept in the user's
 // cache directory, under varve/release-COMMIT.
 //
 //	usage: go run ./loadtest/upgrade [-quick] [-only CHECK,...] [-release COMMIT] [-jobs N] [-dir DIRECTORY]

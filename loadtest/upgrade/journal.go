@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -60,4 +61,18 @@ func writeJournal(ctx context.Context, b builds, s *single) error {
 	}
 	return errors.Join(os.Remove(segments[1]), run("stream repair app/gap --yes", "stream delete app/purged --purge --yes",
 		"stream create app/empty", "stream update app/empty --retention-records 123456", "quota set app --streams 654321"))
+}
+
+// findSegment returns the path of a segment below dir.
+func findSegment(dir string) (found string, err error) {
+	err = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(path) == ".seg" {
+			found = path
+		}
+		return err
+	})
+	if err == nil && found == "" {
+		err = fmt.Errorf("there is no segment below %s", dir)
+	}
+	return found, err
 }

@@ -64,17 +64,6 @@ func exchange(conn net.Conn, request kmsg.Request, response kmsg.Response) error
 	return errors.Join(err, response.ReadFrom(body))
 }
 
-// recordKafka notes each version of each request that a broker serves.
-func (t *transcript) recordKafka(ctx context.Context, address string) error {
-	r, err := callKafka(ctx, address, &kmsg.ApiVersionsRequest{}, func(r *kmsg.ApiVersionsResponse) int16 { return r.ErrorCode })
-	for _, key := range r.ApiKeys {
-		for v := key.MinVersion; v <= key.MaxVersion; v++ {
-			t.commands[fmt.Sprintf("Kafka's %s, version %d", kmsg.NameForKey(key.ApiKey), v)] = "served"
-		}
-	}
-	return err
-}
-
 // topic is a Kafka topic with an idempotent producer, and a group of the same name with one member.
 type topic struct {
 	address, name string

@@ -21,45 +21,43 @@ import (
 
 // A step is one check. It keeps its files in dir.
 type step struct {
-	name     string
-	run      func(ctx context.Context, b builds, dir string) error
-	stored   bool   // It checks stored data, so -quick runs it for every release.
-	long     bool   // -quick leaves it out.
-	from, to int    // The format levels of the releases that it applies to. 0 is no limit.
-	feature  string // A feature that it covers in place of a sample.
+	name      string
+	run       func(ctx context.Context, b builds, dir string) error
+	long      bool   // -quick leaves it out.
+	quickFrom int    // -quick leaves it out for the releases below this format level.
+	from, to  int    // The format levels of the releases that it applies to. 0 is no limit.
+	feature   string // A feature that it covers in place of a sample.
 }
 
 func allSteps() []step {
 	return []step{
-		{name: "open", run: checkOpen, stored: true},
-		{name: "restore", run: checkRestore, stored: true},
-		{name: "settings", run: checkSettings, stored: true, to: journalLevel - 1},
-		{name: "journal", run: checkJournal, stored: true, from: journalLevel, feature: "recovery"},
-		{name: "backup", run: checkBackup, stored: true, from: journalLevel},
-		{name: "timelines", run: checkTimelines, stored: true, from: 4, feature: "history"},
-		{name: "tombstones", run: checkTombstones, stored: true, from: 4, feature: "deleted-names"},
-		{name: "mixed-group", run: checkMixedGroup, stored: true, from: 4, feature: "mixed-groups"},
-		{name: "paged", run: checkPagedCatalog, stored: true, from: 5, feature: "paged-catalog"},
-		{name: "golden", run: checkGolden, stored: true},
-		{name: "rolling", run: checkRolling, feature: "versioned-peers"},
+		{name: "open", run: checkOpen},
+		{name: "restore", run: checkRestore},
+		{name: "settings", run: checkSettings, to: journalLevel - 1},
+		{name: "journal", run: checkJournal, from: journalLevel, feature: "recovery"},
+		{name: "backup", run: checkBackup, from: journalLevel},
+		{name: "timelines", run: checkTimelines, from: 4, feature: "history"},
+		{name: "tombstones", run: checkTombstones, from: 4, feature: "deleted-names"},
+		{name: "mixed-group", run: checkMixedGroup, from: 4, feature: "mixed-groups"},
+		{name: "paged", run: checkPagedCatalog, from: 5, feature: "paged-catalog"},
+		{name: "golden", run: checkGolden},
+		{name: "full-stop", run: checkFullStop, to: baselineLevel - 1, quickFrom: baselineLevel - 1},
+		{name: "waiting", run: checkWaiting, to: baselineLevel - 1, quickFrom: baselineLevel - 1},
 		{name: "pages", run: checkPages, from: 4, to: 4, long: true},
-		{name: "commands", run: checkCommands},
-		{name: "transactions", run: checkTransactions},
-		{name: "copied", run: checkCopied},
-		{name: "shards", run: checkShards, to: 1},
-		{name: "python", run: checkPython, from: 3},
-		{name: "typescript", run: checkTypeScript, from: 3},
-		{name: "flags", run: checkFlags},
-		{name: "go-api", run: checkGoAPI},
-		{name: "protobuf", run: checkProtobuf},
+		{name: "rolling", run: checkRolling, from: baselineLevel, feature: "versioned-peers"},
+		{name: "python", run: checkPython, from: baselineLevel},
+		{name: "typescript", run: checkTypeScript, from: baselineLevel},
+		{name: "manual-sh", run: checkShellExamples, from: baselineLevel},
+		{name: "manual-go", run: checkGoExamples, from: baselineLevel},
+		{name: "manual-py", run: checkPythonExamples, from: baselineLevel},
+		{name: "manual-ts", run: checkTypeScriptExamples, from: baselineLevel},
 	}
 }
 
 // A plan is the checks to run for one release.
 type plan struct {
-	release    gotest.Released
-	steps      []step
-	storedOnly bool
+	release gotest.Released
+	steps   []step
 }
 
 // stepTimeout ends a check that hangs. It leaves time to build a tool on a slow machine.
@@ -73,7 +71,7 @@ func main() {
 	only := flag.String("only", "", "checks to run, separated by commas (default: all)")
 	commit := flag.String("release", "", "the beginning of the commit of the release to check (default: all)")
 	dir := flag.String("dir", ".stack/upgrade", "where data and logs are kept while it runs, and after a failure")
-	quick := flag.Bool("quick", false, "run all but the long checks for the last release, and only those of stored data for the others")
+	quick := flag.Bool("quick", false, "leave out the check pages, and upgrade three brokers only from the last two releases")
 	jobs := flag.Int("jobs", checksPerProcessor*runtime.GOMAXPROCS(0), "how many checks run at a time")
 	flag.Parse()
 	plans, err := choose(gotest.Releases(), *commit, *only, *quick)
@@ -99,15 +97,15 @@ func choose(releases []gotest.Released, commit, only string, quick bool) ([]plan
 		}
 	}
 	var plans []plan
-	for i, r := range slices.Backward(releases) {
-		storedOnly := quick && i < len(releases)-1
+	for _, r := range slices.Backward(releases) {
 		steps := slices.DeleteFunc(allSteps(), func(s step) bool {
 			applies := r.Level >= s.from && (s.to == 0 || r.Level <= s.to)
 			named := only == "" || slices.Contains(names, s.name)
-			return !applies || !named || storedOnly && !s.stored || quick && s.long
+			slow := s.long || r.Level < s.quickFrom
+			return !applies || !named || quick && slow
 		})
 		if len(steps) > 0 && strings.HasPrefix(r.Commit, commit) {
-			plans = append(plans, plan{r, steps, storedOnly})
+			plans = append(plans, plan{r, steps})
 		}
 	}
 	if len(plans) == 0 {
@@ -136,7 +134,6 @@ func run(ctx context.Context, plans []plan, dir string, jobs int) error {
 			errs[i] = fmt.Errorf("%.8s/build: %w", p.release.Commit, err)
 			continue
 		}
-		b.noRollback = p.storedOnly
 		check := func(s step) error {
 			running <- struct{}{}
 			defer func() { <-running }()

@@ -8,16 +8,16 @@ import (
 )
 
 func TestFlagsSelectChecks(t *testing.T) {
-	releases := []gotest.Released{{Commit: "a", Level: 1}, {Commit: "b", Level: 2}, {Commit: "c", Level: 3}}
+	releases := []gotest.Released{{Commit: "a", Level: 1}, {Commit: "b", Level: 4}, {Commit: "c", Level: 5}}
 	for _, c := range []struct {
 		commit, only string
 		quick        bool
 		want         []string // Nil stands for an error.
 	}{
-		{"", "rolling", false, []string{"c/rolling", "b/rolling", "a/rolling"}},
-		{"", "open,rolling", true, []string{"c/open", "c/rolling", "b/open", "a/open"}},
-		{"b", "", true, []string{"b/open", "b/restore", "b/settings", "b/golden"}},
-		{"", "shards,python", false, []string{"c/python", "a/shards"}},
+		{"", "rolling,full-stop,pages", false, []string{"c/rolling", "b/full-stop", "b/pages", "a/full-stop"}},
+		{"", "rolling,full-stop,pages", true, []string{"c/rolling", "b/full-stop"}},
+		{"", "open,manual-sh", true, []string{"c/open", "c/manual-sh", "b/open", "a/open"}},
+		{"a", "", true, []string{"a/open", "a/restore", "a/settings", "a/golden"}},
 		{"a", "python", false, nil},
 		{"unknown", "", false, nil},
 		{"", "open,unknown", false, nil},

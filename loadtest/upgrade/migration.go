@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/loadtest/cluster"
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -98,15 +100,26 @@ func groupScopeSample() sample {
 	}
 }
 
-// recordMigration moves a topic into another namespace, with the server's own Kafka port as the source.
-func (t *transcript) recordMigration(ctx context.Context, c cli, source string) error {
-	if err := c.all(ctx, "namespace create "+kafkaNamespace, "namespace create moved", "stream create "+kafkaNamespace+"/orders", "a b | append "+kafkaNamespace+"/orders"); err != nil {
-		return err
-	}
-	for _, line := range []string{"migrate check --topics orders", "migrate copy --topics orders --once", "migrate promote orders --visible-groups-only", "migrate status --topics orders --deep"} {
-		if err := t.record(ctx, c, line, "--from", source, "--namespace", "moved"); err != nil {
+// copyWithGaps leaves gaps before, between and after two records, and a group between them.
+func copyWithGaps(ctx context.Context, m sdk.Migration, stream string) error {
+	const start, position, end = 10, 15, 30
+	var batches []byte
+	for i, value := range []string{"first", "second"} {
+		one, err := new(batch.Codec).Encode([]batch.Record{{Value: []byte(value), Time: 1}}, batch.None, batch.NoProducer())
+		if err != nil {
 			return err
 		}
+		batch.SetBase(one, int64(start+2+10*i), -1)
+		batches = append(batches, one...)
 	}
-	return c.expect(ctx, `read moved/orders -> ^a\nb\n$`)
+	if _, err := m.Begin(ctx, &varvev1.BeginCopyRequest{Stream: stream, Source: "kafka", Shards: 1}); err != nil {
+		return err
+	}
+	if _, err := m.Append(ctx, &varvev1.AppendCopyRequest{Stream: stream, StartOffset: start, NextOffset: end, Batches: batches}); err != nil {
+		return err
+	}
+	_, err := m.Promote(ctx, &varvev1.PromoteCopyRequest{Stream: stream, Shards: []*varvev1.PartitionEnd{{
+		StartOffset: start, NextOffset: end, Positions: []*varvev1.CopiedPosition{{Group: "billing", Offset: position}},
+	}}})
+	return err
 }

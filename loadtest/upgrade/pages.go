@@ -22,7 +22,8 @@ const manyStreams, writtenEvery = 100_000, 100
 
 // paging is three brokers with many streams, whose rows are packed into pages for the first time.
 type paging struct {
-	rolling
+	*cluster.Cluster
+	load         *load
 	client       *sdk.Client
 	incarnations [manyStreams]uint64
 }
@@ -40,7 +41,7 @@ func checkPages(ctx context.Context, b builds, dir string) (err error) {
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
-	p := &paging{rolling: rolling{Cluster: c, builds: b, operator: cli{binary: b.head, servers: c.Servers}}}
+	p := &paging{Cluster: c}
 	if p.client, err = cluster.Dial(c.Servers); err != nil {
 		return err
 	}
@@ -48,19 +49,14 @@ func checkPages(ctx context.Context, b builds, dir string) (err error) {
 	if err := eachOfMany(ctx, p.create); err != nil {
 		return fmt.Errorf("the release creates the streams: %w", err)
 	}
+	if err := restartWith(ctx, b.head, c, c.Brokers); err != nil {
+		return err
+	}
 	if p.load, err = startLoad(ctx, c.Servers); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, p.load.close()) }()
-	for i := range c.Brokers {
-		if err := p.replace(ctx, i, b.head, stopped); err != nil {
-			return fmt.Errorf("upgrade %s: %w", cluster.Name(i), err)
-		}
-	}
-	// The command ends with a snapshot, which may last into the packing.
-	var finalizing errgroup.Group
-	finalizing.Go(func() error { return p.operator.all(ctx, "feature finalize --all") })
-	if err := errors.Join(p.killDuringPacking(ctx), finalizing.Wait()); err != nil {
+	if err := p.killDuringPacking(ctx); err != nil {
 		return err
 	}
 	return errors.Join(p.verify(ctx), p.load.verify(ctx))

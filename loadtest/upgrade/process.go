@@ -207,12 +207,12 @@ func (s single) serve(ctx context.Context, binary string, end ending, use func(c
 	return p.Stop()
 }
 
-// upgradeAndRollBack runs verify with this tree, and then with the release.
+// upgradeAndRollBack runs verify with this tree, and then with the release if that can return.
 func (s single) upgradeAndRollBack(ctx context.Context, b builds, verify func(cli) error) error {
 	if err := s.serve(ctx, b.head, killed, verify); err != nil {
 		return fmt.Errorf("after the upgrade: %w", err)
 	}
-	if b.noRollback {
+	if !b.canRollBack() {
 		return nil
 	}
 	if err := s.serve(ctx, b.old, killed, verify); err != nil {

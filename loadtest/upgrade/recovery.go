@@ -72,23 +72,9 @@ func settingsAreProven(ctx context.Context, b builds, objects string, want bool)
 	return errors.Join(r.failure(), equal("the bucket proves its settings", !strings.Contains(r.out, unproven), want))
 }
 
-// releaseCopies begins the backup copy that recoveryWorks continues, if the release can make one.
+// releaseCopies begins the backup copy that recoveryWorks continues.
 func (r *rolling) releaseCopies(ctx context.Context, dir string) error {
-	if r.Level < journalLevel {
-		return nil
-	}
 	return cli{binary: r.old, servers: r.Servers}.run(ctx, "backup copy --to", "dir://"+filepath.Join(dir, "copy")).failure()
-}
-
-// recoveryWaits checks that there is neither a journal nor a backup copy while the release can still return.
-func (r *rolling) recoveryWaits(ctx context.Context, objects, dir string) error {
-	if r.Level >= journalLevel {
-		return nil
-	}
-	journal, err := filepath.Glob(filepath.Join(dir, "bucket", "journal", "*"))
-	return errors.Join(err, equal("objects in the journal", len(journal), 0),
-		settingsAreProven(ctx, r.builds, objects, false),
-		r.operator.run(ctx, "backup copy --to", "dir://"+filepath.Join(dir, "copy")).refusal("finalize"))
 }
 
 // recoveryWorks checks the journal and a backup copy after the finalization.
@@ -99,9 +85,6 @@ func (r *rolling) recoveryWorks(ctx context.Context, objects, dir string) error 
 		r.operator.run(ctx, "backup verify --deep --from", "dir://"+target).failure())
 	if err != nil || r.Level == r.headLevel {
 		return err
-	}
-	if r.Level == 1 {
-		return r.releaseRefuses(ctx, target, "shared-objects") // It stops at the level marker.
 	}
 	return r.releaseRefuses(ctx, target, "level")
 }

@@ -14,15 +14,11 @@ import (
 	"github.com/varve-io/varve/infra/testkit/server"
 )
 
-// tree is what the checks need of this tree. The functions do their work once for all releases.
+// tree is what the checks need of this tree.
 type tree struct {
 	dir       string // for the files of this run
 	head      string // its varve
 	headLevel int
-	headHelp  func() (map[string]string, error)
-	headAPI   func() (string, error) // the file with its exported names
-	apidiff   func() (string, error) // the tool's path
-	buf       sync.Mutex             // Held while buf runs, because two first runs would both compile it.
 }
 
 // builds are a release and this tree.
@@ -33,9 +29,17 @@ type builds struct {
 	source  string                   // the release's source tree
 	old     string                   // the release's varve
 	clients []func() (string, error) // Each builds a program in testdata with the release's SDK, once.
-	oldHelp func() (map[string]string, error)
+}
 
-	noRollback bool // The release does not open its stored data again after this tree.
+// canRollBack reports whether the release can still use its data after this tree has.
+func (b builds) canRollBack() bool { return b.Level >= baselineLevel }
+
+// readers returns the binaries that can read the release's bucket after this tree has written to it.
+func (b builds) readers() []string {
+	if b.canRollBack() {
+		return []string{b.head, b.old}
+	}
+	return []string{b.head}
 }
 
 func buildTree(ctx context.Context, dir string) (*tree, error) {
@@ -44,13 +48,7 @@ func buildTree(ctx context.Context, dir string) (*tree, error) {
 		return nil, err
 	}
 	v, err := versionOf(ctx, head)
-	t := &tree{dir: dir, head: head, headLevel: v.FormatLevel, headHelp: helpOf(ctx, head)}
-	t.apidiff = sync.OnceValues(func() (string, error) { return buildAPIDiff(ctx) })
-	t.headAPI = sync.OnceValues(func() (string, error) {
-		path := filepath.Join(dir, "head.api")
-		return path, t.exportAPI(ctx, ".", path)
-	})
-	return t, err
+	return &tree{dir: dir, head: head, headLevel: v.FormatLevel}, err
 }
 
 // version is the output of "varve version", which format level 1 lacks.
@@ -87,7 +85,6 @@ func buildRelease(ctx context.Context, release gotest.Released, t *tree) (builds
 	if b.old, err = b.cached("varve", "", compile("./services/varve")); err != nil {
 		return b, err
 	}
-	b.oldHelp = sync.OnceValues(func() (map[string]string, error) { return b.releasedHelp(ctx) })
 	for level := 1; level <= b.Level; level++ {
 		name := fmt.Sprint("client", level)
 		// A file named on the command line takes its imports from the module of the working directory.

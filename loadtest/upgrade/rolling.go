@@ -22,16 +22,23 @@ type rolling struct {
 	sdkRounds int
 }
 
-func checkRolling(ctx context.Context, b builds, dir string) (err error) {
-	objects := "dir://" + filepath.Join(dir, "bucket")
+// newCluster returns three brokers of the release that do not run yet. Their bucket is in dir.
+func newCluster(ctx context.Context, b builds, dir string) (*cluster.Cluster, error) {
 	flags := []string{noSchedule}
 	if b.Level >= 4 {
 		flags = append(flags, allowPushes)
 	}
-	c, err := cluster.New(ctx, cluster.Setting{
-		Programs: cluster.Programs{Varve: b.old}, Dir: dir, Brokers: 3, Fsync: "commit", Objects: objects, RealDisks: true, RealNetwork: true,
-		NoRestart: true, Flags: flags,
+	return cluster.New(ctx, cluster.Setting{
+		Programs: cluster.Programs{Varve: b.old}, Dir: dir, Brokers: 3, Fsync: "commit", Objects: bucketIn(dir),
+		RealDisks: true, RealNetwork: true, NoRestart: true, Flags: flags,
 	})
+}
+
+func bucketIn(dir string) string { return "dir://" + filepath.Join(dir, "bucket") }
+
+func checkRolling(ctx context.Context, b builds, dir string) (err error) {
+	objects := bucketIn(dir)
+	c, err := newCluster(ctx, b, dir)
 	if err != nil {
 		return err
 	}
@@ -80,12 +87,10 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 		{"upgrade broker-3 again", replace(2, b.head, stopped)},
 		{"upgrade broker-2 again", replace(1, b.head, stopped)},
 		{"upgrade broker-1 again", replace(0, b.head, stopped)},
-		{"the bucket has only the release's formats", func(context.Context) error { return hasPacks(dir, b.Level >= 2) }},
-		{"recovery waits for the finalization", func(ctx context.Context) error { return r.recoveryWaits(ctx, objects, dir) }},
 		{"finalize", r.finalize},
 		{"the features work after the upgrade", verify},
 		{"their data can be used further", func(ctx context.Context) error { return data.resume(ctx, r.operator) }},
-		{"start the release again", func(ctx context.Context) error { return r.releaseReturns(ctx, objects, dir) }},
+		{"start the release again", func(ctx context.Context) error { return r.releaseReturns(ctx, dir) }},
 		{"recovery works", func(ctx context.Context) error { return r.recoveryWorks(ctx, objects, dir) }},
 		{"verify the load", r.load.verify},
 		{"every peer message was understood", r.noMessageWasDropped},
@@ -217,45 +222,29 @@ func (r *rolling) finalize(ctx context.Context) error {
 
 // releaseReturns starts the release after the finalization. If that has raised the format level, the
 // release must say why it cannot run as a broker or as a restore, and must harm nothing.
-func (r *rolling) releaseReturns(ctx context.Context, objects, dir string) error {
+func (r *rolling) releaseReturns(ctx context.Context, dir string) error {
 	if r.headLevel == r.Level {
 		return r.replace(ctx, 0, r.old, stopped)
 	}
-	b, old := r.Brokers[0], cli{binary: r.old}
-	if err := b.Stop(); err != nil {
-		return err
-	}
-	b.Options.Binary = r.old
-	if b.Up(ctx) == nil {
-		return errors.New("the release serves, want it to be refused")
-	}
-	if err := (result{command: r.old, code: b.ExitCode(), errOut: b.Output()}).refusal("start a later release"); err != nil {
+	if err := releaseIsRefused(ctx, r.builds, r.Brokers[0]); err != nil {
 		return err
 	}
 	if err := r.replace(ctx, 0, r.head, stopped); err != nil {
 		return err
 	}
-	if r.Level > 1 {
-		return r.releaseRefuses(ctx, filepath.Join(dir, "bucket"), "release")
-	}
-	// The only snapshot has level 1, so the level marker alone keeps the release from restoring stale records.
-	if err := r.operator.all(ctx, "stream create load/small", "packed | append load/small --ack archive"); err != nil {
+	return r.releaseRefuses(ctx, filepath.Join(dir, "bucket"), "release")
+}
+
+// releaseIsRefused starts the release in place of a broker whose cluster has a higher format level. The broker stays down.
+func releaseIsRefused(ctx context.Context, b builds, broker *cluster.Broker) error {
+	if err := broker.Stop(); err != nil {
 		return err
 	}
-	if err := hasPacks(dir, true); err != nil {
-		return err
+	broker.Options.Binary = b.old
+	if broker.Up(ctx) == nil {
+		return errors.New("the release serves, want it to be refused")
 	}
-	if err := r.releaseRefuses(ctx, filepath.Join(dir, "bucket"), "shared-objects"); err != nil {
-		return err
-	}
-	restored := filepath.Join(dir, "restored")
-	if err := r.operator.all(ctx, "snapshot create"); err != nil {
-		return err
-	}
-	if err := old.run(ctx, "restore --from", objects, "--data", restored).refusal("shared-objects"); err != nil {
-		return err
-	}
-	return cli{binary: r.head}.run(ctx, "restore --dry-run --from", objects).failure()
+	return result{command: b.old, code: broker.ExitCode(), errOut: broker.Output()}.refusal("start a later release")
 }
 
 // releaseRefuses checks that the release neither restores nor claims the bucket in a directory.
@@ -263,17 +252,6 @@ func (r *rolling) releaseRefuses(ctx context.Context, bucket, reason string) err
 	err := cli{binary: r.old}.run(ctx, "restore --from", "dir://"+bucket, "--data", bucket+"-refused").refusal(reason)
 	claims, globErr := filepath.Glob(filepath.Join(bucket, "claims", "0000000000000002-*"))
 	return errors.Join(err, globErr, equal("the release's claims in "+bucket, len(claims), 0))
-}
-
-// hasPacks checks whether the bucket has a pack, a root and a level marker. It must have all or none.
-func hasPacks(dir string, want bool) error {
-	for _, pattern := range []string{"packs/*/*/*.pack", "roots/*", "claims/*shared-objects*"} {
-		found, err := filepath.Glob(filepath.Join(dir, "bucket", pattern))
-		if err != nil || len(found) > 0 != want {
-			return errors.Join(err, fmt.Errorf("the bucket has %d objects %s: want any: %t", len(found), pattern, want))
-		}
-	}
-	return nil
 }
 
 // noMessageWasDropped searches the logs for either build's warning about a peer's message.

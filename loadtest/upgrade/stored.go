@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/loadtest/check"
@@ -24,6 +25,8 @@ type fixture struct {
 	restored bool
 }
 
+const snapshotList = "snapshot list --json"
+
 // views are the commands whose output must survive both an upgrade and a restore.
 func views() []string {
 	return []string{
@@ -39,7 +42,7 @@ func views() []string {
 		"read app/produced --json",
 		"group describe app/plain readers --json",
 		"group describe app/sleeping readers --json",
-		"snapshot list --json",
+		snapshotList,
 	}
 }
 
@@ -184,13 +187,16 @@ func (f *fixture) verify(ctx context.Context, c cli, ignored ...string) error {
 		c.run(ctx, "x | append app/fenced").refusal("fence"),
 		c.run(ctx, "x | append app/fenced --fence-token intruder").refusal("fence"),
 		c.run(ctx, "read app/deleted").refusal("app/deleted"),
-		c.prints(ctx, "cluster status --json", fmt.Sprintf(`"formatLevel":%d,"controller"`, f.level)),
+		c.prints(ctx, "cluster status --json", showsLevel(max(f.level, baselineLevel))),
 	}
 	if f.level >= 2 { // It also shows the size of a stream, which changes with archiving.
 		ignored = append([]string{"bytes"}, ignored...)
 	}
 	for _, line := range views() {
 		r := c.view(ctx, line)
+		if line == snapshotList && f.level < baselineLevel {
+			r.out, _, _ = strings.Cut(r.out, "\n") // The release took one snapshot, and this tree's first start adds another.
+		}
 		if err := r.failure(); err != nil {
 			errs = append(errs, err)
 		} else if err := sameValues(f.shown[line], r.out, ignored); err != nil {
@@ -211,14 +217,14 @@ func (f *fixture) takeOverDatasets(ctx context.Context, b builds, c cli) error {
 			return err
 		}
 	}
-	if err := together(f.datasets, func(d *dataset) error { return d.verify(ctx, c) }); err != nil || f.restored || b.noRollback {
+	if err := together(f.datasets, func(d *dataset) error { return d.verify(ctx, c) }); err != nil || f.restored || !b.canRollBack() {
 		return err
 	}
 	return f.addDataset(ctx, b, c, upgradedNamespace)
 }
 
-// roundTrip runs this tree and then the release on the fixture. Both must show all of it, and
-// the release must also read what this tree wrote. In the end this tree continues to use the datasets.
+// roundTrip runs this tree on the fixture, and then the release if that can return. Both must show all of it,
+// and the release must also read what this tree wrote. In the end this tree continues to use the datasets.
 func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) error {
 	for i, end := range []ending{killed, stopped} {
 		name := fmt.Sprint("later", i)
@@ -241,7 +247,7 @@ func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) er
 		if err != nil {
 			return fmt.Errorf("after the upgrade: %w", err)
 		}
-		if b.noRollback {
+		if !b.canRollBack() {
 			break
 		}
 		err = f.serve(ctx, b.old, stopped, func(c cli) error {
@@ -278,10 +284,10 @@ func (f *fixture) purged() error {
 	return err
 }
 
-// fsck checks the bucket with both binaries.
+// fsck checks the bucket with each binary that can read it.
 func (f *fixture) fsck(ctx context.Context, b builds) error {
 	var errs []error
-	for _, binary := range []string{b.old, b.head} {
+	for _, binary := range b.readers() {
 		errs = append(errs, cli{binary: binary}.run(ctx, "fsck --from", f.objects()).failure())
 	}
 	return errors.Join(errs...)

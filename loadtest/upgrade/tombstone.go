@@ -71,7 +71,9 @@ func checkTombstones(ctx context.Context, b builds, dir string) error {
 	if err != nil {
 		return fmt.Errorf("after the upgrade: %w", err)
 	}
-	return cli{binary: b.old}.run(ctx, "backup verify --from", s.objects()).failure()
+	return together(b.readers(), func(binary string) error {
+		return cli{binary: binary}.run(ctx, "backup verify --from", s.objects()).failure()
+	})
 }
 
 // copyStream copies the segments and manifests of a stream from one directory bucket to another.

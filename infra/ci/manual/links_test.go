@@ -12,7 +12,6 @@ import (
 const root = "../../.."
 
 var (
-	codeBlock   = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	link        = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation = regexp.MustCompile(`[^a-z0-9 _-]`)

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/varve-io/varve/infra/ci/manual"
 	"github.com/varve-io/varve/infra/deploy"
 )
 
@@ -121,44 +122,17 @@ func TestSDKSuites(t *testing.T) {
 		PYTHONPATH="$PWD/installed:$PYTHONPATH" python3 -m pytest -q sdk/python/tests`)
 }
 
-// sharedOutput matches the output of an example that a page shows in all three languages.
-var sharedOutput = regexp.MustCompile("(?s)Each version prints:\n\n```text\n(.*?)```")
-
-// manual runs the blocks of each language in a page as one program. Blocks that do not end by themselves, or that need
-// a compiler, are marked "py" or "ts" instead. If the page has shared outputs, the program must print exactly those.
+// manual runs the Python and JavaScript examples of the manual with the installed packages.
 func (s installedSDKs) manual(t *testing.T) {
-	programs := map[string]func(testing.TB, ...string) *exec.Cmd{"python": s.python, "js": s.javascript}
-	for _, example := range [][2]string{
-		{"README.md", "python"}, {"README.md", "js"}, {"services/docs/python.md", "python"}, {"services/docs/typescript.md", "js"},
-		{"services/docs/groups.md", "python"}, {"services/docs/groups.md", "js"},
-		{"services/docs/queues.md", "python"}, {"services/docs/queues.md", "js"},
-		{"services/docs/tables.md", "python"}, {"services/docs/tables.md", "js"},
-	} {
-		name, language := example[0], example[1]
-		page, err := os.ReadFile("../../../" + name)
+	pages, err := manual.Pages(os.DirFS("../../.."))
+	check(t, err)
+	for _, language := range []manual.Language{manual.Python, manual.JavaScript} {
+		examples, err := manual.Examples(pages, language)
 		check(t, err)
-		c, source := startCluster(t, clusterOptions{size: 1, flags: []string{"--auto-create", "--push-allow=127.0.0.1"}}), ""
-		addresses := strings.NewReplacer("localhost:4400", c.brokers[0].process.Options.Address, "localhost:8000", freeAddress(t))
-		for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-			source += addresses.Replace(block[1])
-		}
-		if source == "" {
-			t.Fatalf("%s has no example in %s", name, language)
-		}
-		check(t, os.WriteFile(filepath.Join(s.dir, "manual."+language), []byte(source), 0o600))
-		command := programs[language](t, "manual."+language)
-		command.Env = append(command.Environ(), "VARVE_BINARY="+varve)
-		var got, stderr strings.Builder
-		command.Stdout, command.Stderr = &got, &stderr
-		if err := command.Run(); err != nil {
-			t.Fatalf("the %s examples of %s: %v\n%s%s", language, name, err, &got, &stderr)
-		}
-		want := ""
-		for _, output := range sharedOutput.FindAllStringSubmatch(string(page), -1) {
-			want += output[1]
-		}
-		if want != "" && got.String() != want {
-			t.Errorf("the %s examples of %s printed:\n%swant:\n%s", language, name, &got, want)
+		for _, e := range examples {
+			dir, err := os.MkdirTemp(s.dir, "manual-") // Node.js finds the packages above it.
+			check(t, err)
+			check(t, e.Run(t.Context(), manual.Setting{Varve: varve, Dir: dir, Env: []string{"PYTHONPATH=" + s.site}}))
 		}
 	}
 }
