@@ -4,225 +4,186 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
 	"path/filepath"
 	"time"
 
 	"github.com/varve-io/varve/infra/store"
 	"github.com/varve-io/varve/infra/testkit/disk"
-	"github.com/varve-io/varve/infra/testkit/front"
+	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/loadtest/check/bank"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
 
-// Where the clusters keep their objects, one after the other.
-const bucket, prefix = "varve", "disaster"
+// A disaster loses one cluster after the other, and restores the next from the bucket or from a copy of it.
+// The streams and their history outlive the clusters. The stage's own cluster is the first.
+type disaster struct {
+	*Stage
+	restored []*Cluster    // The later clusters, in order.
+	source   *store.Server // It has the bucket of the present cluster.
+	backups  *store.Server // It has the backup copy, and other credentials.
 
-// Setting says how a disaster is played.
-type Setting struct {
-	cluster.Programs
-	Dir   string
-	Beat  time.Duration
-	Seed  uint64
-	Small int // how many small streams there are
+	load       *disasterLoad
+	archived   archivedStreams
+	moment     *snapshotState
+	bank       *bank.Bank
+	oldVersion sdk.Version // It is from a table that was deleted.
+
+	judged check.History // It includes the reads of the newest restored cluster.
+	failed []error       // The checks that did not hold. They do not end the scenario.
 }
 
-// Play is one run, on one object store.
-type Play struct {
-	Setting
-	out    io.Writer
-	store  *store.Server
-	random *rand.Rand
-	load   *Load
-	small  smallStreams
-	sides  []*Side
-	moment *Moment
-	bank   *bank.Bank
-	wrong  int // checks that did not hold
-
-	backups    *store.Server // has the backup copy, and other credentials
-	oldVersion sdk.Version   // of a table that was deleted
-}
-
-// Side is a cluster, and what stands between it and the object store.
-type Side struct {
-	*cluster.Cluster
-	front *front.Front
-}
-
-// Run plays it all and reports whether every check held. The error says that it broke off.
-func Run(ctx context.Context, on store.Program, s Setting, out io.Writer) (ok bool, err error) {
-	p := &Play{Setting: s, out: out, random: rand.New(rand.NewPCG(s.Seed, 0)), load: newLoad(), small: make(smallStreams, s.Small)}
-	if p.store, err = store.Start(ctx, on, store.Options{Dir: filepath.Join(s.Dir, "objects")}); err != nil {
-		return false, err
+// disaster runs the scenario, and returns the history that the last cluster was compared with.
+func (s *Stage) disaster(ctx context.Context) (_ check.History, _ int, err error) {
+	d := &disaster{Stage: s, source: s.store, load: newDisasterLoad()}
+	d.archived = make(archivedStreams, max(s.smallCount, largeStreams+mixedStreams))
+	d.backups, err = s.layout.startStore(ctx, filepath.Join(s.dir, "backups"))
+	if err != nil {
+		return check.History{}, 0, err
 	}
-	defer p.store.Kill()
-	if p.backups, err = store.Start(ctx, on, store.Options{Dir: filepath.Join(s.Dir, "backups")}); err != nil {
-		return false, err
-	}
-	defer p.backups.Kill()
-	defer func() { err = errors.Join(err, p.close()) }()
-	if err := errors.Join(p.store.MakeBucket(ctx, bucket), p.backups.MakeBucket(ctx, bucket)); err != nil {
-		return false, err
-	}
-	for _, act := range []func(context.Context) error{p.first, p.second, p.third, p.fourth, p.fifth} {
-		if err := act(ctx); err != nil {
-			return false, err
+	for _, step := range []func(context.Context) error{d.first, d.second, d.third, d.fourth, d.fifth} {
+		if err = step(ctx); err != nil {
+			break
 		}
 	}
-	return p.wrong == 0, nil
+	return d.judged, 0, errors.Join(errors.Join(d.failed...), err, d.close())
 }
 
-func (p *Play) close() (err error) {
-	if p.load.client != nil {
-		err = abort(p.load.client)
+func (d *disaster) close() (err error) {
+	if d.load.client != nil {
+		err = abort(d.load.client)
 	}
-	for _, s := range p.sides {
-		err = errors.Join(err, s.Close(), s.front.Close())
+	for _, c := range d.restored {
+		err = errors.Join(err, c.closeBrokers())
 	}
+	d.backups.Kill()
 	return err
 }
 
-// check prints one line, and counts what does not hold.
-func (p *Play) check(err error, format string, args ...any) {
-	line := fmt.Sprintf(format, args...)
-	if err == nil {
-		fmt.Fprintln(p.out, "ok    ", line)
-		return
+// expect records an error, with the statement that it contradicts.
+func (d *disaster) expect(err error, format string, args ...any) {
+	if err != nil {
+		name := filepath.Base(d.current().dir)
+		d.failed = append(d.failed, fmt.Errorf("cluster %s: want that %s: %w", name, fmt.Sprintf(format, args...), err))
 	}
-	p.wrong++
-	fmt.Fprintf(p.out, "WRONG  %s: %v\n", line, err)
 }
 
-// rest lets the load run.
-func (p *Play) rest(ctx context.Context) error { return cluster.Sleep(ctx, p.Beat) }
+// current returns the newest cluster.
+func (d *disaster) current() *Cluster {
+	if len(d.restored) == 0 {
+		return d.Cluster
+	}
+	return d.restored[len(d.restored)-1]
+}
 
-// side makes a cluster of which nothing runs yet.
-func (p *Play) side(ctx context.Context, name string) (*Side, error) {
-	fmt.Fprintf(p.out, "\n%s cluster\n", name)
-	before, err := front.New(p.store.Endpoint(), bucket, prefix)
-	if err != nil {
-		return nil, err
-	}
-	objects, err := before.Before(p.store.URL(bucket, prefix))
-	if err != nil {
-		return nil, errors.Join(err, before.Close())
-	}
-	c, err := cluster.New(ctx, cluster.Setting{
-		Programs: p.Programs, Dir: filepath.Join(p.Dir, name), Brokers: 3, Fsync: "commit", Objects: objects, Env: p.store.Env(),
-		Flags: []string{"--shared-below", fmt.Sprint(sharedBelow)},
-	})
-	if err != nil {
-		return nil, errors.Join(err, before.Close())
-	}
-	s := &Side{c, before}
-	p.sides = append(p.sides, s)
-	return s, nil
+// nextCluster lays out brokers with their own disks, ports and proxy before the bucket. None of them runs yet.
+func (d *disaster) nextCluster(ctx context.Context, name string) (*Cluster, error) {
+	setting := d.setting
+	setting.Dir = filepath.Join(d.dir, name)
+	c := &Cluster{store: d.source, layout: d.layout, equipment: new(equipment)}
+	d.restored = append(d.restored, c)
+	return c, c.layOut(ctx, setting)
 }
 
 // first is a cluster under load whose machines all end at one moment, with their disks.
-func (p *Play) first(ctx context.Context) error {
-	c, err := p.side(ctx, "first")
+func (d *disaster) first(ctx context.Context) error {
+	c := d.Cluster
+	err := d.load.create(ctx, c.Servers, d.random)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(c.Start(ctx), p.load.create(ctx, c.Servers, p.random)); err != nil {
+	if d.oldVersion, err = d.fillTable(ctx, c); err != nil {
 		return err
 	}
-	if p.oldVersion, err = p.fillTable(ctx, c); err != nil {
+	if err := d.fillSmall(ctx, "first", 0); err != nil {
 		return err
 	}
-	if err := p.fillSmall(ctx, "first", 0); err != nil {
-		return err
-	}
-	stopBank, err := p.startBank(ctx, "archived", true)
+	stopBank, err := d.startBank(ctx, "archived", true)
 	if err != nil {
 		return err
 	}
 	defer stopBank()
-	leg := p.load.run(false)
-	err = errors.Join(p.rest(ctx), p.drill(ctx, c))
-	err = errors.Join(err, p.load.meet(ctx), p.small.write(ctx, p.load.client, "last"), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
-	err = errors.Join(err, abort(p.load.client)) // The brokers are down, so no append can finish.
-	p.load.past.Add(leg.end())
-	return errors.Join(err, c.Close())
+	leg := d.load.run(false)
+	err = errors.Join(d.rest(ctx), d.drill(ctx, c))
+	err = errors.Join(err, d.load.meet(ctx), d.archived.write(ctx, d.load.client, "last"), d.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, d.random.Uint64))
+	err = errors.Join(err, abort(d.load.client)) // The brokers are down, so no append can finish.
+	d.load.past.Add(leg.end())
+	return errors.Join(err, c.Cluster.Close())
 }
 
 // second is restored from what the first one had in the bucket.
-func (p *Play) second(ctx context.Context) error {
-	c, err := p.side(ctx, "second")
+func (d *disaster) second(ctx context.Context) error {
+	c, err := d.nextCluster(ctx, "second")
 	if err != nil {
 		return err
 	}
-	if err := p.damages(ctx, c); err != nil {
+	if err := d.damages(ctx, c); err != nil {
 		return err
 	}
-	_, segments, err := p.newest(ctx, smallName(0))
+	_, segments, err := d.newest(ctx, smallName(0))
 	if err != nil {
 		return err
 	}
-	segment, heal, err := p.flip(ctx, "xxxxxxxx", segments...) // in a record, which readers look at
+	segment, heal, err := d.flip(ctx, "xxxxxxxx", segments...) // in a record, which readers look at
 	if err != nil {
 		return err
 	}
-	r, err := p.restore(ctx, c)
+	r, err := d.restore(ctx, c)
 	if err != nil {
 		return err
 	}
-	_, err = cluster.ReadAll(ctx, p.load.client, smallName(0))
-	p.check(names(err, segment), "one byte of a segment is flipped: the reader is told which object")
+	_, err = cluster.ReadAll(ctx, d.load.client, smallName(0))
+	d.expect(names(err, segment), "one byte of a segment is flipped: the reader is told which object")
 	if err := heal(); err != nil {
 		return err
 	}
-	p.again(ctx)
-	p.judge(ctx, r)
-	p.names(ctx)
-	p.checkSmall(ctx)
-	p.auditBank(ctx)
+	d.again(ctx)
+	d.judge(ctx, r)
+	d.names(ctx)
+	d.checkSmall(ctx)
+	d.auditBank(ctx)
 	return nil
 }
 
 // third is restored from the same bucket while the second one still runs. Both are given
 // appends afterwards.
-func (p *Play) third(ctx context.Context) error {
-	old, client := p.sides[len(p.sides)-1], p.load.client
+func (d *disaster) third(ctx context.Context) error {
+	old, client := d.current(), d.load.client
 	defer client.Close()
 	err := errors.Join(leaveGroupBehind(ctx, old.Servers), leaveQueueBehind(ctx, old.Servers))
 	if err != nil {
 		return err
 	}
-	stopBank, err := p.startBank(ctx, "snapshot", false)
+	stopBank, err := d.startBank(ctx, "snapshot", false)
 	if err != nil {
 		return err
 	}
-	if err = p.rest(ctx); err == nil {
-		p.bank.Promise()
-		p.moment, err = p.snapshot(ctx)
+	if err = d.rest(ctx); err == nil {
+		d.bank.Promise()
+		d.moment, err = d.snapshot(ctx)
 	}
 	if stopBank(); err != nil {
 		return err
 	}
-	leg, begin := p.load.run(false), time.Now()
-	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.fillSmall(ctx, "second", 1), awaitDelete(ctx, client, old.front), p.rest(ctx))
-	p.load.past.Add(leg.end())
+	leg, begin := d.load.run(false), time.Now()
+	err = errors.Join(d.rest(ctx), d.load.meet(ctx), d.fillSmall(ctx, "second", 1), awaitDelete(ctx, client, old.front), d.rest(ctx))
+	d.load.past.Add(leg.end())
 	if err != nil {
 		return err
 	}
-	noise := p.load.run(true)
-	c, err := p.side(ctx, "third")
+	noise := d.load.run(true)
+	c, err := d.nextCluster(ctx, "third")
 	if err != nil {
 		return err
 	}
-	r, err := p.restore(ctx, c)
+	r, err := d.restore(ctx, c)
 	if err != nil {
 		return err
 	}
 	trimmed := time.Now() // so that the old one has something to delete
 	// The first stream's records are in packs, and the second has segments that no snapshot keeps.
 	err = errors.Join(trimAll(ctx, client, namespace+"/trimmed"), trimAll(ctx, client, smallName(0)))
-	if err = errors.Join(err, p.small.pollute(ctx, client), p.rest(ctx)); err != nil {
+	if err = errors.Join(err, d.archived.pollute(ctx, client), d.rest(ctx)); err != nil {
 		return err
 	}
 	h := noise.end()
@@ -230,54 +191,54 @@ func (p *Play) third(ctx context.Context) error {
 	for _, list := range r.cut(&h) {
 		given += len(list)
 	}
-	p.load.past.Add(h)
-	p.check(some(given), "the old cluster still takes records, %d so far that the new one does not know", given)
-	leg = p.load.run(false)
-	err = p.rest(ctx)
-	p.load.past.Add(leg.end())
+	d.load.past.Add(h)
+	d.expect(some(given), "the old cluster still takes records, %d so far that the new one does not know", given)
+	leg = d.load.run(false)
+	err = d.rest(ctx)
+	d.load.past.Add(leg.end())
 	if err = errors.Join(err, cluster.Sleep(ctx, time.Until(trimmed.Add(sweeps)))); err != nil {
 		return err
 	}
-	p.again(ctx)
-	p.judge(ctx, r)
-	p.names(ctx)
-	p.checkConsumers(ctx)
-	p.checkSmall(ctx)
-	p.apart(ctx, old, c, r, begin)
-	return old.Close()
+	d.again(ctx)
+	d.judge(ctx, r)
+	d.names(ctx)
+	d.checkConsumers(ctx)
+	d.checkSmall(ctx)
+	d.apart(ctx, old, c, r, begin)
+	return old.Cluster.Close()
 }
 
 // fourth is what the second one was when its snapshot was taken, but for what was deleted
 // since.
-func (p *Play) fourth(ctx context.Context) error {
-	err := cluster.Blackout(p.sides[len(p.sides)-1].Brokers, disk.Nothing, p.random.Uint64)
-	if err = errors.Join(err, abort(p.load.client)); err != nil {
+func (d *disaster) fourth(ctx context.Context) error {
+	err := cluster.Blackout(d.current().Brokers, disk.Nothing, d.random.Uint64)
+	if err = errors.Join(err, abort(d.load.client)); err != nil {
 		return err
 	}
-	c, err := p.side(ctx, "fourth")
+	c, err := d.nextCluster(ctx, "fourth")
 	if err != nil {
 		return err
 	}
-	p.load.back(p.moment)
-	p.small = p.small.backTo(p.moment.small)
-	r, err := p.restore(ctx, c, "--snapshot", p.moment.id)
+	d.load.back(d.moment)
+	d.archived = d.archived.backTo(d.moment.small)
+	r, err := d.restore(ctx, c, "--snapshot", d.moment.id)
 	if err != nil {
 		return err
 	}
 	r.gone = nil // as asked
-	p.checkConsumers(ctx)
-	p.check(p.moment.same(r.ends), "each stream ends where it did when the snapshot was taken")
-	p.judge(ctx, r)
-	p.names(ctx)
-	p.checkSmall(ctx)
-	p.auditBank(ctx)
+	d.checkConsumers(ctx)
+	d.expect(d.moment.same(r.ends), "each stream ends where it did when the snapshot was taken")
+	d.judge(ctx, r)
+	d.names(ctx)
+	d.checkSmall(ctx)
+	d.auditBank(ctx)
 	return nil
 }
 
 // checkConsumers checks the group and the queue of the present cluster.
-func (p *Play) checkConsumers(ctx context.Context) {
-	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
-	p.check(queueRestored(ctx, p.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
+func (d *disaster) checkConsumers(ctx context.Context) {
+	d.expect(groupRestored(ctx, d.load.client), "a consumer group has its position, and none of its members")
+	d.expect(queueRestored(ctx, d.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
 }
 
 // sweeps is the time in which a cluster of ours deletes what was trimmed.

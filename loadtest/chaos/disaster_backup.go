@@ -20,70 +20,70 @@ type backupSummary struct {
 }
 
 // fifth is restored from a backup copy, after the fourth cluster and its object store are lost.
-func (p *Play) fifth(ctx context.Context) error {
-	old := p.sides[len(p.sides)-1]
-	stopBank, err := p.startBank(ctx, "backup", false)
+func (d *disaster) fifth(ctx context.Context) error {
+	old := d.current()
+	stopBank, err := d.startBank(ctx, "backup", false)
 	if err != nil {
 		return err
 	}
-	leg := p.load.run(true) // A copy also promises the records that only a quorum has acknowledged.
-	copied, began, err := p.copyTwice(ctx, old)
-	err = errors.Join(err, cluster.Blackout(old.Brokers, disk.Nothing, p.random.Uint64), abort(p.load.client))
-	p.load.past.Add(leg.end())
+	leg := d.load.run(true) // A copy also promises the records that only a quorum has acknowledged.
+	copied, began, err := d.copyTwice(ctx, old)
+	err = errors.Join(err, cluster.Blackout(old.Brokers, disk.Nothing, d.random.Uint64), abort(d.load.client))
+	d.load.past.Add(leg.end())
 	stopBank()
-	p.store.Kill()
-	if err = errors.Join(err, old.Close(), os.RemoveAll(p.store.Dir())); err != nil {
+	d.source.Kill()
+	if err = errors.Join(err, old.Cluster.Close(), os.RemoveAll(d.source.Dir())); err != nil {
 		return err
 	}
 
-	p.store = p.backups
-	c, err := p.side(ctx, "fifth")
+	d.source = d.backups
+	c, err := d.nextCluster(ctx, "fifth")
 	if err != nil {
 		return err
 	}
-	verified, err := p.backup(ctx, c, "verify", "--deep", "--from", p.store.URL(bucket, prefix))
+	verified, err := d.backup(ctx, c, "verify", "--deep", "--from", d.source.URL(bucket, prefix))
 	if err == nil && verified != copied {
 		err = fmt.Errorf("it found %d records of snapshot %s", verified.Records, verified.Snapshot)
 	}
-	p.check(err, "the first object store is lost; backup verify --deep reads all %d records of the copy", copied.Records)
+	d.expect(err, "the first object store is lost; backup verify --deep reads all %d records of the copy", copied.Records)
 
-	sent := p.load.history() // The restore marks the records that it lacks as refused.
-	r, err := p.restore(ctx, c)
+	sent := d.load.history() // The restore marks the records that it lacks as refused.
+	r, err := d.restore(ctx, c)
 	if err != nil {
 		return err
 	}
 	promised, err := r.includes(sent, began)
-	p.check(err, "all %d records that were acknowledged before the last copy began are restored", promised)
+	d.expect(err, "all %d records that were acknowledged before the last copy began are restored", promised)
 	r.gone = nil // They are newer than the copy.
-	p.checkConsumers(ctx)
-	p.judge(ctx, r)
-	p.names(ctx)
-	p.checkSmall(ctx)
-	p.auditBank(ctx)
+	d.checkConsumers(ctx)
+	d.judge(ctx, r)
+	d.names(ctx)
+	d.checkSmall(ctx)
+	d.auditBank(ctx)
 	return nil
 }
 
 // copyTwice copies a cluster before and after streams are trimmed, deleted and created again.
 // It returns the second copy, and the time on the clients' clock at which that began.
-func (p *Play) copyTwice(ctx context.Context, c *Side) (copied backupSummary, began time.Duration, err error) {
+func (d *disaster) copyTwice(ctx context.Context, c *Cluster) (copied backupSummary, began time.Duration, err error) {
 	options := &c.Brokers[0].Options
-	for _, variable := range p.backups.Env() {
+	for _, variable := range d.backups.Env() {
 		options.Env = append(options.Env, "TO_"+variable)
 	}
 	run := func() (err error) {
-		p.bank.Promise()
-		began = time.Since(p.load.begin)
-		copied, err = p.backup(ctx, c, "copy", "--server", c.Servers, "--to", p.backups.URL(bucket, prefix))
-		p.check(err, "snapshot %s with %d records is copied to a second object store under load", copied.Snapshot, copied.Records)
+		d.bank.Promise()
+		began = time.Since(d.load.begin)
+		copied, err = d.backup(ctx, c, "copy", "--server", c.Servers, "--to", d.backups.URL(bucket, prefix))
+		d.expect(err, "snapshot %s with %d records is copied to a second object store under load", copied.Snapshot, copied.Records)
 		return err
 	}
-	err = errors.Join(p.rest(ctx), run(), p.load.meet(ctx), p.fillSmall(ctx, "fourth", 4), p.rest(ctx), run())
+	err = errors.Join(d.rest(ctx), run(), d.load.meet(ctx), d.fillSmall(ctx, "fourth", 4), d.rest(ctx), run())
 	return copied, began, err
 }
 
 // backup runs a subcommand of "varve backup".
-func (p *Play) backup(ctx context.Context, c *Side, verb string, flags ...string) (s backupSummary, err error) {
-	out, _, err := p.run(ctx, c, append([]string{"backup", verb, "--json"}, flags...)...)
+func (d *disaster) backup(ctx context.Context, c *Cluster, verb string, flags ...string) (s backupSummary, err error) {
+	out, _, err := c.Brokers[0].Command(ctx, append([]string{"backup", verb, "--json"}, flags...)...)
 	if err != nil {
 		return s, fmt.Errorf("%w\n%s", err, out)
 	}
@@ -93,7 +93,7 @@ func (p *Play) backup(ctx context.Context, c *Side, verb string, flags ...string
 
 // includes checks that no shard ends before a record that was acknowledged before a given time.
 // It counts those records.
-func (r *Restored) includes(h check.History, before time.Duration) (n int, err error) {
+func (r *restoreResult) includes(h check.History, before time.Duration) (n int, err error) {
 	for _, a := range h.Appends {
 		end, exists := r.ends[a.Log]
 		if !exists || a.Outcome != check.Acked || a.Returned >= before {

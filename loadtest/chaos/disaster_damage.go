@@ -16,8 +16,8 @@ import (
 )
 
 // object reads one, with a client that shares nothing with the brokers'.
-func (p *Play) object(ctx context.Context, key string) (data []byte, info miniogo.ObjectInfo, err error) {
-	c, err := p.store.Client()
+func (d *disaster) object(ctx context.Context, key string) (data []byte, info miniogo.ObjectInfo, err error) {
+	c, err := d.source.Client()
 	if err != nil {
 		return nil, info, err
 	}
@@ -36,11 +36,11 @@ var segmentKey = regexp.MustCompile(`"key":"(streams/[^"]+)"`)
 
 // newest finds the newest manifest of a stream of one shard, and the segments that it names:
 // others may be garbage.
-func (p *Play) newest(ctx context.Context, name string) (manifest string, segments []string, err error) {
-	if manifest, err = lastKey(ctx, p.store, "manifests/"+name+"/"); err != nil {
+func (d *disaster) newest(ctx context.Context, name string) (manifest string, segments []string, err error) {
+	if manifest, err = lastKey(ctx, d.source, "manifests/"+name+"/"); err != nil {
 		return "", nil, err
 	}
-	data, _, err := p.object(ctx, manifest)
+	data, _, err := d.object(ctx, manifest)
 	for _, found := range segmentKey.FindAllSubmatch(data, -1) {
 		segments = append(segments, string(found[1]))
 	}
@@ -64,22 +64,22 @@ func lastKey(ctx context.Context, s *store.Server, folder string) (key string, e
 
 // flip changes one byte, as rot does, of the first of some objects that holds a text: there,
 // or anywhere if that is empty. It returns the object's key, and what changes it back.
-func (p *Play) flip(ctx context.Context, text string, keys ...string) (string, func() error, error) {
-	c, err := p.store.Client()
+func (d *disaster) flip(ctx context.Context, text string, keys ...string) (string, func() error, error) {
+	c, err := d.source.Client()
 	if err != nil {
 		return "", nil, err
 	}
 	for _, key := range keys {
-		data, info, err := p.object(ctx, key)
+		data, info, err := d.object(ctx, key)
 		if err != nil {
 			return "", nil, err
 		}
-		at, bit := bytes.Index(data, []byte(text)), byte(1)<<p.random.IntN(8)
+		at, bit := bytes.Index(data, []byte(text)), byte(1)<<d.random.IntN(8)
 		if at < 0 {
 			continue
 		}
 		if text == "" {
-			at = p.random.IntN(len(data))
+			at = d.random.IntN(len(data))
 		}
 		turn := func() error {
 			data[at] ^= bit
@@ -104,11 +104,11 @@ func names(err error, key string) error {
 
 // damages checks that fsck finds a flipped bit in any kind of object, and that a restore loses
 // nothing if the object can be derived from others.
-func (p *Play) damages(ctx context.Context, c *Side) error {
-	manifest, segments, manifestErr := p.newest(ctx, smallName(0))
-	root, rootErr := lastKey(ctx, p.store, "roots/")
-	journal, journalErr := lastKey(ctx, p.store, "journal/")
-	plan, _, err := p.varve(ctx, c, "restore", "--dry-run", "--json")
+func (d *disaster) damages(ctx context.Context, c *Cluster) error {
+	manifest, segments, manifestErr := d.newest(ctx, smallName(0))
+	root, rootErr := lastKey(ctx, d.source, "roots/")
+	journal, journalErr := lastKey(ctx, d.source, "journal/")
+	plan, _, err := c.Brokers[0].Restore(ctx, "--dry-run", "--json")
 	if err = errors.Join(manifestErr, rootErr, journalErr, err); err != nil {
 		return err
 	}
@@ -122,17 +122,17 @@ func (p *Play) damages(ctx context.Context, c *Side) error {
 		{"the newest root", "generation", []string{root}, true},
 		{"the journal", "", []string{journal}, true},
 	} {
-		key, heal, err := p.flip(ctx, object.text, object.keys...)
+		key, heal, err := d.flip(ctx, object.text, object.keys...)
 		if err != nil {
 			return err
 		}
-		found, _, err := p.run(ctx, c, "fsck", "--from", p.store.URL(bucket, prefix))
+		found, _, err := c.Brokers[0].Command(ctx, "fsck", "--from", d.source.URL(bucket, prefix))
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, found)
 		}
-		p.check(names(err, key), "one byte of %s is flipped: fsck says which object", object.kind)
+		d.expect(names(err, key), "one byte of %s is flipped: fsck says which object", object.kind)
 		if object.derivable {
-			p.check(p.samePlan(ctx, c, key, plan), "one byte of %s is flipped: a restore finds the same records", object.kind)
+			d.expect(d.samePlan(ctx, c, key, plan), "one byte of %s is flipped: a restore finds the same records", object.kind)
 		}
 		if err := heal(); err != nil {
 			return err
@@ -145,10 +145,10 @@ func (p *Play) damages(ctx context.Context, c *Side) error {
 const firstRoot = "roots/0000000000000001-0000000000000001"
 
 // samePlan compares the output of a dry run of the restore with that before an object was damaged.
-func (p *Play) samePlan(ctx context.Context, c *Side, damaged, want string) error {
-	got, _, err := p.varve(ctx, c, "restore", "--dry-run", "--json")
+func (d *disaster) samePlan(ctx context.Context, c *Cluster, damaged, want string) error {
+	got, _, err := c.Brokers[0].Restore(ctx, "--dry-run", "--json")
 	if damaged == firstRoot && names(err, damaged) == nil { // Follow the advice of the refusal.
-		got, _, err = p.varve(ctx, c, "restore", "--dry-run", "--json", "--accept-loss")
+		got, _, err = c.Brokers[0].Restore(ctx, "--dry-run", "--json", "--accept-loss")
 	}
 	if err != nil || got == want {
 		return err

@@ -13,7 +13,7 @@ import (
 // A consumer group has a member, and a position in the middle of a stream, when the snapshot is taken.
 const (
 	groupStream   = namespace + "-groups/jobs"
-	groupName     = "workers"
+	restoredGroup = "workers"
 	groupRecords  = 10
 	groupPosition = 4
 )
@@ -34,7 +34,7 @@ func leaveGroupBehind(ctx context.Context, servers string) error {
 	if _, err := client.Append(ctx, groupStream, make([]sdk.Record, groupRecords)); err != nil {
 		return err
 	}
-	group := client.Group(groupStream, groupName, sdk.GroupOptions{ManualCommit: true, SessionTimeout: 30 * time.Minute})
+	group := client.Group(groupStream, restoredGroup, sdk.GroupOptions{ManualCommit: true, SessionTimeout: 30 * time.Minute})
 	for r, err := range group.Records(ctx) {
 		if err != nil {
 			return err
@@ -51,14 +51,14 @@ func leaveGroupBehind(ctx context.Context, servers string) error {
 func groupRestored(ctx context.Context, client *sdk.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
-	described, err := client.DescribeGroup(ctx, groupName, groupStream)
+	described, err := client.DescribeGroup(ctx, restoredGroup, groupStream)
 	if err != nil {
 		return err
 	}
 	if len(described.GetMembers()) > 0 || described.GetGeneration() == 0 {
 		return fmt.Errorf("the group is %v, want it known and without members", described)
 	}
-	group := client.Group(groupStream, groupName, sdk.GroupOptions{ManualCommit: true})
+	group := client.Group(groupStream, restoredGroup, sdk.GroupOptions{ManualCommit: true})
 	for r, err := range group.Records(ctx) {
 		if err == nil && r.Offset != groupPosition {
 			err = fmt.Errorf("a new member began at offset %d, want %d", r.Offset, groupPosition)

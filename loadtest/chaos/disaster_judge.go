@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,146 +15,112 @@ import (
 )
 
 // again checks that a producer goes on where it was: what it sends again is not stored twice.
-func (p *Play) again(ctx context.Context) {
-	n, err := p.load.numbers.Again(ctx)
+func (d *disaster) again(ctx context.Context) {
+	n, err := d.load.numbers.Again(ctx)
 	if err == nil {
 		err = some(n)
 	}
-	p.check(err, "%d numbered batches are sent again: each gets its first answer", n)
+	d.expect(err, "%d numbered batches are sent again: each gets its first answer", n)
 }
 
 // judge reads every stream of the present cluster and holds it against what clients know.
-func (p *Play) judge(ctx context.Context, r *Restored) {
-	h := p.load.history()
-	sent := newSent(&h)
-	for _, s := range p.load.streams {
+func (d *disaster) judge(ctx context.Context, r *restoreResult) {
+	h := d.load.history()
+	for _, s := range d.load.streams {
 		if s.incarnation == 0 {
 			continue
 		}
-		reads, err := cluster.ReadAll(ctx, p.load.client, s.producer.Stream)
-		if err != nil {
-			p.check(err, "%s", s.name)
-		}
+		reads, err := cluster.ReadAll(ctx, d.load.client, s.producer.Stream)
+		d.expect(err, "%s can be read", s.name)
 		for _, read := range reads {
-			sum, err := sent.compare(read, s)
+			d.expect(s.matches(read, &h), "%s has the records that were sent", read.Log)
 			if s.ack == sdk.AckArchive {
-				err = errors.Join(err, r.broken(read.Log))
+				d.expect(r.broken(read.Log), "no archived record is lost")
 			}
-			p.check(err, "%s shard %d: %d records, sha256 %.16x, as sent%s", s.name, read.Log.Shard, len(read.Records), sum, r.told(read.Log))
 		}
 		h.Reads = append(h.Reads, reads...)
 	}
-	numbered, err := cluster.ReadAll(ctx, p.load.client, p.load.log.Stream)
-	h.Reads, err = append(h.Reads, numbered...), errors.Join(err, r.broken(p.load.log))
+	numbered, err := cluster.ReadAll(ctx, d.load.client, d.load.log.Stream)
+	h.Reads, err = append(h.Reads, numbered...), errors.Join(err, r.broken(d.load.log))
+	d.judged = h
 	verdict := check.Check(&h)
 	if !verdict.OK() {
 		err = errors.Join(err, errors.New(strings.Join(verdict.Examples, "; ")))
 	}
-	p.check(err, "%d records that clients were promised: none lost, doubled, out of order, or from another stream", verdict.Acked)
+	d.expect(err, "none of %d acknowledged records is lost, duplicated, reordered or changed", verdict.Acked)
 }
 
 // broken says that what had been acknowledged as archived is not there.
-func (r *Restored) broken(log check.Log) error {
+func (r *restoreResult) broken(log check.Log) error {
 	if n := len(r.gone[log]); n > 0 {
 		return fmt.Errorf("%d records of %s had been acknowledged as archived", n, log)
 	}
 	return nil
 }
 
-// told lists what had been acknowledged and is not there, unless that was asked for.
-func (r *Restored) told(log check.Log) string {
-	gone := r.gone[log]
-	if r.gone == nil {
-		return ""
-	}
-	if len(gone) == 0 {
-		return "; nothing acknowledged is gone"
-	}
-	slices.Sort(gone)
-	var b strings.Builder
-	for i := 0; i < len(gone); {
-		n := i + 1
-		for n < len(gone) && gone[n] == gone[n-1]+1 {
-			n++
-		}
-		fmt.Fprintf(&b, ", %d to %d", gone[i], gone[n-1])
-		i = n
-	}
-	return fmt.Sprintf("; %d acknowledged by a quorum never reached the bucket, at offsets %s", len(gone), b.String()[2:])
-}
-
-// Sent is what clients gave to each log, by offset, as far as they were told.
-type Sent struct {
-	at    map[check.Log]map[uint64]string
-	doubt map[string]bool // values that had no answer: they may be anywhere
-}
-
-func newSent(h *check.History) *Sent {
-	s := &Sent{at: map[check.Log]map[uint64]string{}, doubt: map[string]bool{}}
-	for i := range h.Appends {
-		switch a := &h.Appends[i]; a.Outcome {
-		case check.Acked:
-			if s.at[a.Log] == nil {
-				s.at[a.Log] = map[uint64]string{}
-			}
-			s.at[a.Log][a.Offset] = a.Value
-		case check.Unknown:
-			s.doubt[a.Value] = true
-		}
-	}
-	return s
-}
-
-// compare returns the checksum of a log as it was sent, up to where the read ended.
-func (s *Sent) compare(read check.Read, of *stream) (sum []byte, err error) {
-	sent, got := sha256.New(), sha256.New()
-	for _, r := range read.Records {
-		v, known := s.at[read.Log][r.Offset]
-		if !known && s.doubt[r.Value] {
-			v = r.Value
-		}
-		fmt.Fprintln(sent, v)
-		fmt.Fprintln(got, r.Value)
-	}
-	sum = sent.Sum(nil)
+// matches checks which incarnation a read has found, where that begins, and what it holds.
+func (s *busyStream) matches(read check.Read, h *check.History) error {
 	switch {
-	case read.Log.Incarnation != of.incarnation:
-		err = fmt.Errorf("it is incarnation %d, not %d", read.Log.Incarnation, of.incarnation)
+	case read.Log.Incarnation != s.incarnation:
+		return fmt.Errorf("it is incarnation %d, not %d", read.Log.Incarnation, s.incarnation)
 	case len(read.Records) == 0:
-		err = errors.New("it is empty")
-	case read.Records[0].Offset != of.start:
-		err = fmt.Errorf("it begins at offset %d, not %d", read.Records[0].Offset, of.start)
-	case string(got.Sum(nil)) != string(sum):
-		err = fmt.Errorf("what is read has %.16x", got.Sum(nil))
+		return errors.New("it is empty")
+	case read.Records[0].Offset != s.start:
+		return fmt.Errorf("it begins at offset %d, not %d", read.Records[0].Offset, s.start)
 	}
-	return sum, err
+	return asSent(read, h)
+}
+
+// asSent compares each record with the append that was acknowledged at its offset. An append without
+// an answer may be anywhere. Package check does this only for a read that begins at offset 0.
+func asSent(read check.Read, h *check.History) error {
+	acked := map[uint64]string{}
+	unanswered := map[string]bool{}
+	for _, a := range h.Appends {
+		if a.Outcome == check.Acked && a.Log == read.Log {
+			acked[a.Offset] = a.Value
+		}
+		if a.Outcome == check.Unknown {
+			unanswered[a.Value] = true
+		}
+	}
+	for _, r := range read.Records {
+		want, isAcked := acked[r.Offset]
+		if !isAcked && unanswered[r.Value] {
+			continue
+		}
+		if r.Value != want {
+			return fmt.Errorf("offset %d has %q, want %q", r.Offset, r.Value, want)
+		}
+	}
+	return nil
 }
 
 // names checks that a deleted stream is gone, and that another one of its name is empty.
-func (p *Play) names(ctx context.Context) {
-	p.checkTable(ctx)
-	for _, s := range p.load.streams {
+func (d *disaster) names(ctx context.Context) {
+	d.checkTable(ctx)
+	for _, s := range d.load.streams {
 		if s.incarnation != 0 {
 			continue
 		}
-		_, err := p.load.client.GetStream(ctx, s.producer.Stream)
+		_, err := d.load.client.GetStream(ctx, s.producer.Stream)
 		switch {
 		case errors.Is(err, sdk.ErrNotFound), errors.Is(err, sdk.ErrStreamDeleted):
 			err = nil
 		case err == nil:
 			err = errors.New("it is there")
 		}
-		p.check(err, "%s was deleted and stays so", s.name)
-		if err = p.load.make(ctx, s); err == nil {
-			err = errors.Join(p.empty(ctx, s), p.load.one(ctx, s, sdk.AckArchive))
+		d.expect(err, "%s was deleted and stays so", s.name)
+		if err = d.load.make(ctx, s); err == nil {
+			err = errors.Join(d.empty(ctx, s), d.load.one(ctx, s, sdk.AckArchive))
 		}
-		p.check(err, "%s is made again and has nothing of the old one", s.name)
+		d.expect(err, "%s is made again and has nothing of the old one", s.name)
 	}
 }
 
-func (p *Play) empty(ctx context.Context, s *stream) error {
+func (d *disaster) empty(ctx context.Context, s *busyStream) error {
 	for shard := range s.shards {
-		tail, err := p.load.client.CheckTail(ctx, sdk.Shard{Stream: s.producer.Stream, Incarnation: s.incarnation, Number: shard})
+		tail, err := d.load.client.CheckTail(ctx, sdk.Shard{Stream: s.producer.Stream, Incarnation: s.incarnation, Number: shard})
 		if err != nil {
 			return err
 		}
@@ -175,30 +140,28 @@ func deletes(all []front.Request) []front.Request {
 }
 
 // apart checks that a cluster whose bucket was taken over did nothing in it that counts.
-func (p *Play) apart(ctx context.Context, old, now *Side, r *Restored, begin time.Time) {
+func (d *disaster) apart(ctx context.Context, old, now *Cluster, r *restoreResult, begin time.Time) {
 	before, since := old.front.Between(begin, r.relies), old.front.Between(r.relies, time.Now())
 	err := some(len(deletes(before)))
 	if late := deletes(since); len(late) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d requests, the first for %s after %v", len(late), late[0].Key, late[0].At.Sub(r.relies)))
 	}
-	p.check(err, "the old cluster deletes nothing any more but %d probes of its own; it had sent %d such requests before",
-		len(front.Only(since, "DELETE", probeKey)), len(deletes(before)))
-	p.check(p.believed(ctx, now), "the old cluster wrote %d more manifests and packs; another restore would go on where the new one ends",
-		len(front.Only(since, "PUT", "manifests/"))+len(front.Only(since, "PUT", "packs/")))
+	d.expect(err, "the old cluster deleted objects before the restore, and only its probes since")
+	d.expect(d.believed(ctx, now), "another restore would go on where the new cluster ends")
 }
 
 // believed waits until a restore would find all that the cluster has, and nothing else.
-func (p *Play) believed(ctx context.Context, c *Side) error {
+func (d *disaster) believed(ctx context.Context, c *Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
 	for {
-		out, _, err := p.varve(ctx, c, "restore", "--dry-run", "--json")
+		out, _, err := c.Brokers[0].Restore(ctx, "--dry-run", "--json")
 		if err != nil {
 			return err
 		}
 		would, err := ends(out)
 		if err == nil {
-			err = p.same(ctx, would)
+			err = d.same(ctx, would)
 		}
 		if err == nil {
 			return nil
@@ -210,9 +173,9 @@ func (p *Play) believed(ctx context.Context, c *Side) error {
 }
 
 // same compares where shards end with where they would go on.
-func (p *Play) same(ctx context.Context, would map[check.Log]uint64) error {
+func (d *disaster) same(ctx context.Context, would map[check.Log]uint64) error {
 	for log, end := range would {
-		tail, err := p.load.client.CheckTail(ctx, sdk.Shard{Stream: log.Stream, Incarnation: log.Incarnation, Number: log.Shard})
+		tail, err := d.load.client.CheckTail(ctx, sdk.Shard{Stream: log.Stream, Incarnation: log.Incarnation, Number: log.Shard})
 		if err != nil {
 			return err
 		}

@@ -13,14 +13,12 @@ import (
 	"github.com/varve-io/varve/sdk"
 )
 
-const namespace = "disaster"
-
-// stream is one stream of the load.
-type stream struct {
+// busyStream is one stream of the load.
+type busyStream struct {
 	name   string // without the namespace
 	shards uint32
 	ack    sdk.Ack
-	fate   func(*Load, context.Context, *stream) error // what happens to it under load; nil: nothing
+	fate   func(*disasterLoad, context.Context, *busyStream) error // what happens to it under load; nil: nothing
 
 	incarnation uint64 // 0 once it is deleted
 	start       uint64 // its first offset, of each shard
@@ -29,23 +27,23 @@ type stream struct {
 
 // plans are the streams: acknowledged by a quorum or by the bucket, with one order or
 // several, whole or not. The names are such that one's objects could be taken for another's.
-func plans() []*stream {
-	return []*stream{
+func plans() []*busyStream {
+	return []*busyStream{
 		{name: "orders", shards: 1, ack: sdk.AckQuorum},
 		{name: "orders/parts", shards: 3, ack: sdk.AckQuorum},
 		{name: "ledger", shards: 1, ack: sdk.AckArchive},
 		{name: "ledger/parts", shards: 3, ack: sdk.AckArchive},
-		{name: "trimmed", shards: 1, ack: sdk.AckArchive, fate: (*Load).trim},
-		{name: "gone", shards: 1, ack: sdk.AckArchive, fate: (*Load).remove},
-		{name: "again", shards: 2, ack: sdk.AckArchive, fate: (*Load).recreate},
+		{name: "trimmed", shards: 1, ack: sdk.AckArchive, fate: (*disasterLoad).trim},
+		{name: "gone", shards: 1, ack: sdk.AckArchive, fate: (*disasterLoad).remove},
+		{name: "again", shards: 2, ack: sdk.AckArchive, fate: (*disasterLoad).recreate},
 	}
 }
 
-// Load is what clients append, to one cluster after the other, and all that they know of
+// disasterLoad is what clients append, to one cluster after the other, and all that they know of
 // it. The streams outlive the clusters.
-type Load struct {
+type disasterLoad struct {
 	begin   time.Time
-	streams []*stream
+	streams []*busyStream
 	log     check.Log // of the client that numbers its batches
 	numbers *cluster.Retrier
 	table   check.Log
@@ -56,8 +54,8 @@ type Load struct {
 	past   check.History // of clients that have ended
 }
 
-func newLoad() *Load {
-	l := &Load{begin: time.Now(), streams: plans()}
+func newDisasterLoad() *disasterLoad {
+	l := &disasterLoad{begin: time.Now(), streams: plans()}
 	for i, s := range l.streams {
 		s.producer = cluster.Producer{ID: i, Stream: namespace + "/" + s.name, Every: 8 * time.Millisecond}
 	}
@@ -65,7 +63,7 @@ func newLoad() *Load {
 }
 
 // create makes the streams, on the first cluster.
-func (l *Load) create(ctx context.Context, servers string, random *rand.Rand) (err error) {
+func (l *disasterLoad) create(ctx context.Context, servers string, random *rand.Rand) (err error) {
 	if l.client, err = cluster.Dial(servers); err != nil {
 		return err
 	}
@@ -90,7 +88,7 @@ func (l *Load) create(ctx context.Context, servers string, random *rand.Rand) (e
 
 // found makes a stream that the bucket knows of: one of which nothing was ever archived is
 // gone with its cluster.
-func (l *Load) found(ctx context.Context, s *stream) error {
+func (l *disasterLoad) found(ctx context.Context, s *busyStream) error {
 	if err := l.make(ctx, s); err != nil {
 		return err
 	}
@@ -98,7 +96,7 @@ func (l *Load) found(ctx context.Context, s *stream) error {
 }
 
 // one appends one record to a stream, whatever it takes.
-func (l *Load) one(ctx context.Context, s *stream, ack sdk.Ack) error {
+func (l *disasterLoad) one(ctx context.Context, s *busyStream, ack sdk.Ack) error {
 	id := len(l.streams) + 1
 	notes, v := &cluster.Notes{Begin: l.begin}, cluster.Value(id, l.ones)
 	l.ones++
@@ -109,7 +107,7 @@ func (l *Load) one(ctx context.Context, s *stream, ack sdk.Ack) error {
 	return err
 }
 
-func (l *Load) make(ctx context.Context, s *stream) error {
+func (l *disasterLoad) make(ctx context.Context, s *busyStream) error {
 	made, err := l.client.CreateStream(ctx, s.producer.Stream, sdk.CreateOptions{Shards: s.shards})
 	if err == nil {
 		s.incarnation, s.start = made.GetIncarnation(), 0
@@ -118,7 +116,7 @@ func (l *Load) make(ctx context.Context, s *stream) error {
 }
 
 // meet is what happens to some of the streams under load.
-func (l *Load) meet(ctx context.Context) error {
+func (l *disasterLoad) meet(ctx context.Context) error {
 	for _, s := range l.streams {
 		if s.fate == nil {
 			continue
@@ -130,7 +128,7 @@ func (l *Load) meet(ctx context.Context) error {
 	return nil
 }
 
-func (l *Load) trim(ctx context.Context, s *stream) error {
+func (l *disasterLoad) trim(ctx context.Context, s *busyStream) error {
 	shard := sdk.Shard{Stream: s.producer.Stream, Incarnation: s.incarnation}
 	// On a slow machine, the load may not have added a record to the first one yet.
 	if err := l.one(ctx, s, s.ack); err != nil {
@@ -147,21 +145,21 @@ func (l *Load) trim(ctx context.Context, s *stream) error {
 	return err
 }
 
-func (l *Load) remove(ctx context.Context, s *stream) error {
-	d, err := l.client.DeleteStream(ctx, s.producer.Stream, s.incarnation)
-	if err == nil && !d.Safe {
+func (l *disasterLoad) remove(ctx context.Context, s *busyStream) error {
+	deleted, err := l.client.DeleteStream(ctx, s.producer.Stream, s.incarnation)
+	if err == nil && !deleted.Safe {
 		err = errors.New("the delete was not safe against a restore, with a bucket that is there")
 	}
 	s.incarnation = 0
 	return err
 }
 
-func (l *Load) recreate(ctx context.Context, s *stream) error {
+func (l *disasterLoad) recreate(ctx context.Context, s *busyStream) error {
 	return errors.Join(l.remove(ctx, s), l.found(ctx, s))
 }
 
-// Leg is the clients' work on one cluster for a while.
-type Leg struct {
+// loadPeriod is the clients' work on one cluster for a while.
+type loadPeriod struct {
 	notes   []*cluster.Notes
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -169,9 +167,9 @@ type Leg struct {
 
 // run sets the clients to work on the present cluster. With noise, nobody waits for the
 // bucket, and the client that numbers its batches rests.
-func (l *Load) run(noise bool) *Leg {
+func (l *disasterLoad) run(noise bool) *loadPeriod {
 	ctx, stop := context.WithCancel(context.Background())
-	c, leg := l.client, &Leg{stop: stop}
+	c, leg := l.client, &loadPeriod{stop: stop}
 	for _, s := range l.streams {
 		notes, o := &cluster.Notes{Begin: l.begin}, sdk.ProducerOptions{Ack: s.ack}
 		if noise {
@@ -187,7 +185,7 @@ func (l *Load) run(noise bool) *Leg {
 }
 
 // end lets the clients finish, and returns what they know.
-func (g *Leg) end() (h check.History) {
+func (g *loadPeriod) end() (h check.History) {
 	g.stop()
 	g.running.Wait()
 	for _, n := range g.notes {
@@ -197,7 +195,7 @@ func (g *Leg) end() (h check.History) {
 }
 
 // history is all that clients know.
-func (l *Load) history() (h check.History) {
+func (l *disasterLoad) history() (h check.History) {
 	h.Add(l.past)
 	h.Add(l.numbers.Notes.All())
 	return h

@@ -11,28 +11,28 @@ import (
 	"github.com/varve-io/varve/sdk"
 )
 
-// Moment is a snapshot, and what clients knew when it was taken.
-type Moment struct {
+// snapshotState is a snapshot, and what clients knew when it was taken.
+type snapshotState struct {
 	id           string
 	ends, starts map[check.Log]uint64
-	small        smallStreams
+	small        archivedStreams
 }
 
 // snapshot takes one while nobody appends.
-func (p *Play) snapshot(ctx context.Context) (*Moment, error) {
-	m := &Moment{ends: map[check.Log]uint64{}, starts: map[check.Log]uint64{}, small: slices.Clone(p.small)}
-	for _, log := range p.load.logs() {
-		tail, err := p.load.client.CheckTail(ctx, sdk.Shard{Stream: log.Stream, Incarnation: log.Incarnation, Number: log.Shard})
+func (d *disaster) snapshot(ctx context.Context) (*snapshotState, error) {
+	m := &snapshotState{ends: map[check.Log]uint64{}, starts: map[check.Log]uint64{}, small: slices.Clone(d.archived)}
+	for _, log := range d.load.logs() {
+		tail, err := d.load.client.CheckTail(ctx, sdk.Shard{Stream: log.Stream, Incarnation: log.Incarnation, Number: log.Shard})
 		if err != nil {
 			return nil, err
 		}
 		m.ends[log], m.starts[log] = tail.Next, tail.Start
 	}
-	s, err := p.load.client.CreateSnapshot(ctx)
+	s, err := d.load.client.CreateSnapshot(ctx)
 	for err == nil && s.GetState() == "taking" {
 		if err = cluster.Sleep(ctx, 100*time.Millisecond); err == nil {
 			var now []*sdk.Snapshot
-			if now, err = p.load.client.Snapshots(ctx, s.GetId()); err == nil {
+			if now, err = d.load.client.Snapshots(ctx, s.GetId()); err == nil {
 				s = now[0]
 			}
 		}
@@ -44,13 +44,13 @@ func (p *Play) snapshot(ctx context.Context) (*Moment, error) {
 		err = fmt.Errorf("it is %s, and %d shards may lack records", s.GetState(), s.GetMissing())
 	}
 	m.id = s.GetId()
-	p.check(err, "a snapshot of %d streams is taken; streams are trimmed, deleted and made again after it", s.GetStreams())
+	d.expect(err, "a snapshot of %d streams is taken; streams are trimmed, deleted and made again after it", s.GetStreams())
 	return m, nil
 }
 
 // same compares where shards go on with where they ended. Streams that were deleted since
 // are in no restore.
-func (m *Moment) same(ends map[check.Log]uint64) error {
+func (m *snapshotState) same(ends map[check.Log]uint64) error {
 	if len(ends) == 0 {
 		return fmt.Errorf("nothing came back")
 	}
@@ -63,7 +63,7 @@ func (m *Moment) same(ends map[check.Log]uint64) error {
 }
 
 // back makes the streams what they were at a moment, but for those deleted since.
-func (l *Load) back(to *Moment) {
+func (l *disasterLoad) back(to *snapshotState) {
 	for _, s := range l.streams {
 		log := check.Log{Stream: s.producer.Stream, Incarnation: s.incarnation}
 		if _, there := to.ends[log]; there {
@@ -75,7 +75,7 @@ func (l *Load) back(to *Moment) {
 }
 
 // logs are the shards of the streams that live.
-func (l *Load) logs() (all []check.Log) {
+func (l *disasterLoad) logs() (all []check.Log) {
 	for _, s := range l.streams {
 		for n := range s.shards {
 			if s.incarnation != 0 {

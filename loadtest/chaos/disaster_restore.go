@@ -16,21 +16,11 @@ import (
 	"github.com/varve-io/varve/sdk"
 )
 
-// Restored is what came of a restore.
-type Restored struct {
+// restoreResult is what came of a restore.
+type restoreResult struct {
 	ends   map[check.Log]uint64   // where each shard goes on, as the command said
 	relies time.Time              // when it began to read what the old cluster had left
 	gone   map[check.Log][]uint64 // offsets that had been acknowledged; nil where an older state was asked for
-}
-
-// varve runs a command of the binary with the settings of the first broker.
-func (p *Play) varve(ctx context.Context, c *Side, command string, more ...string) (out, log string, err error) {
-	return p.run(ctx, c, append(append([]string{command}, c.Brokers[0].Options.Args[1:]...), more...)...)
-}
-
-// run runs the binary on the side of a cluster, and returns what it wrote to its two outputs.
-func (p *Play) run(ctx context.Context, c *Side, args ...string) (out, log string, err error) {
-	return c.Brokers[0].Command(ctx, args...)
 }
 
 // ends reads where shards go on from what a restore prints.
@@ -59,56 +49,45 @@ func ends(out string) (map[check.Log]uint64, error) {
 var restoreWrites = regexp.MustCompile(`^(claims/|owners/|journal/|tombstones/~files/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-|` +
 	`manifests/(` + bankNamespace + `|varve~internal/of~[^/]*~dead~[^/]*)/)`)
 
-var waited = regexp.MustCompile(` wait=(\S+)`)
-
-// restore makes a cluster of what the bucket holds, and says how long that took and what
-// it asked of the object store.
-func (p *Play) restore(ctx context.Context, c *Side, more ...string) (*Restored, error) {
+// restore makes a cluster of what the bucket holds, and checks what that asked of the object store.
+func (d *disaster) restore(ctx context.Context, c *Cluster, more ...string) (*restoreResult, error) {
 	for _, b := range c.Brokers[1:] {
 		b.Start() // they wait for the restore
 	}
 	begin := time.Now()
-	out, log, err := p.varve(ctx, c, "restore", append(more, "--json", "--yes")...)
+	out, _, err := c.Brokers[0].Restore(ctx, append(more, "--json", "--yes")...)
 	if err != nil {
 		return nil, err
 	}
-	r := &Restored{}
+	r := &restoreResult{}
 	if r.ends, err = ends(out); err != nil {
 		return nil, err
 	}
-	for _, log := range p.load.logs() {
+	for _, log := range d.load.logs() {
 		r.ends[log] += 0 // where a shard had nothing archived, all of it is gone
-	}
-	window := time.Duration(0)
-	if found := waited.FindStringSubmatch(log); found != nil {
-		if window, err = time.ParseDuration(found[1]); err != nil {
-			return nil, err
-		}
 	}
 	c.Brokers[0].Start()
 	asked := time.Now()
-	if p.load.client, err = cluster.Dial(c.Servers); err != nil {
+	if d.load.client, err = cluster.Dial(c.Servers); err != nil {
 		return nil, err
 	}
-	p.load.numbers.Ask(c.Servers)
-	orders := p.load.streams[0]
-	for _, err := range p.load.client.Read(ctx, orders.producer.Stream, sdk.FromStart(), sdk.Limit(1)) {
+	d.load.numbers.Ask(c.Servers)
+	orders := d.load.streams[0]
+	for _, err := range d.load.client.Read(ctx, orders.producer.Stream, sdk.FromStart(), sdk.Limit(1)) {
 		if err != nil {
 			return nil, err
 		}
 	}
 	read := time.Now()
-	p.quiet(c.front, begin, asked, read)
-	r.gone = r.cut(&p.load.past)
-	numbered := p.load.numbers.Notes.All()
+	d.quiet(c.front, begin, asked, read)
+	r.gone = r.cut(&d.load.past)
+	numbered := d.load.numbers.Notes.All()
 	for log, offsets := range r.cut(&numbered) {
 		r.gone[log] = offsets
 	}
-	if err := p.load.one(ctx, orders, sdk.AckQuorum); err != nil {
+	if err := d.load.one(ctx, orders, sdk.AckQuorum); err != nil {
 		return nil, err
 	}
-	p.check(nil, "first read after %.1f s and first append after %.1f s, besides %.1f s in which the restore waited for deletes of the old cluster",
-		(read.Sub(begin) - window).Seconds(), (time.Since(begin) - window).Seconds(), window.Seconds())
 	// It looks around while it waits, and then again.
 	if looks := front.Only(c.front.Between(begin, asked), "LIST", "tombstones/"); len(looks) > 0 {
 		r.relies = looks[len(looks)-1].At
@@ -119,27 +98,25 @@ func (p *Play) restore(ctx context.Context, c *Side, more ...string) (*Restored,
 // quiet checks that nothing is copied: until the first record was read, nothing is written
 // to the object store but the claim, the journal, the first root with its cuts, and the tombstones of purges
 // that the cluster resumes. Before it was asked for no segment is read.
-func (p *Play) quiet(f *front.Front, begin, asked, read time.Time) {
-	count, wrong := map[string]int{}, []error(nil)
+func (d *disaster) quiet(f *front.Front, begin, asked, read time.Time) {
+	var wrong []error
 	for _, r := range f.Between(begin, read) {
-		count[r.Verb]++
 		if r.Verb == "COPY" || r.Verb == "POST" || r.Verb == "PUT" && !restoreWrites.MatchString(r.Key) {
 			wrong = append(wrong, fmt.Errorf("%s %s", r.Verb, r.Key))
 		}
 	}
 	for _, r := range front.Only(f.Between(begin, asked), "GET", "streams/") {
 		// To count the records of a compacted segment, the restore reads its index.
-		if !strings.HasPrefix(r.Key, "streams/"+tableName+"/") {
+		if !strings.HasPrefix(r.Key, "streams/"+restoredTable+"/") {
 			wrong = append(wrong, fmt.Errorf("GET %s", r.Key))
 		}
 	}
-	p.check(errors.Join(wrong...), "until then the object store saw %d LIST, %d GET and HEAD, and %d PUT, the claim, the journal, tombstones and the first root",
-		count["LIST"], count["GET"]+count["HEAD"], count["PUT"])
+	d.expect(errors.Join(wrong...), "a restore writes only the claim, the journal, tombstones and the first root, and reads no segment")
 }
 
 // cut takes back what clients were told of records that are not in the restored cluster:
 // these must be nowhere. It returns their offsets.
-func (r *Restored) cut(h *check.History) map[check.Log][]uint64 {
+func (r *restoreResult) cut(h *check.History) map[check.Log][]uint64 {
 	gone := map[check.Log][]uint64{}
 	for i := range h.Appends {
 		a := &h.Appends[i]

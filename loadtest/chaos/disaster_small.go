@@ -17,28 +17,28 @@ import (
 
 const (
 	smallNamespace = namespace + "-small"
-	// sharedBelow is the clusters' --shared-below. A large record is above it, and gets a segment.
-	sharedBelow = 64 << 10
+	// largeRecord is the --shared-below of a disaster's clusters. A record above it gets a segment.
+	largeRecord = 64 << 10
 	// The first of the small streams get only large records, and the next ones both kinds in turn.
 	largeStreams, mixedStreams = 2, 4
 	// smallRequests is how many small streams are used at once.
 	smallRequests = 128
 )
 
-// smallStream is what one stream must hold. Every record was acknowledged as archived.
-type smallStream struct {
+// archivedStream is what one stream must hold. Every record was acknowledged as archived.
+type archivedStream struct {
 	incarnation uint64 // 0 if it is deleted
 	start       uint64
 	values      []string // from offset 0
 }
 
-// smallStreams are streams that get one record at a time, so that their records share packs.
-type smallStreams []smallStream
+// archivedStreams are streams that get one record at a time, so that their records share packs.
+type archivedStreams []archivedStream
 
 func smallName(i int) string { return fmt.Sprintf("%s/s%05d", smallNamespace, i) }
 
 // each calls f for every stream, and returns the first error.
-func (all smallStreams) each(ctx context.Context, f func(ctx context.Context, i int, s *smallStream) error) error {
+func (all archivedStreams) each(ctx context.Context, f func(ctx context.Context, i int, s *archivedStream) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(smallRequests)
 	for i := range all {
@@ -53,21 +53,21 @@ func (all smallStreams) each(ctx context.Context, f func(ctx context.Context, i 
 }
 
 // write appends a record to every stream, after creating those that do not exist.
-func (all smallStreams) write(ctx context.Context, c *sdk.Client, label string) error {
+func (all archivedStreams) write(ctx context.Context, c *sdk.Client, label string) error {
 	if _, err := c.CreateNamespace(ctx, smallNamespace, nil, ""); err != nil && !errors.Is(err, sdk.ErrExists) {
 		return err
 	}
-	return all.each(ctx, func(ctx context.Context, i int, s *smallStream) error {
+	return all.each(ctx, func(ctx context.Context, i int, s *archivedStream) error {
 		if s.incarnation == 0 {
 			made, err := c.CreateStream(ctx, smallName(i), sdk.CreateOptions{Shards: 1})
 			if err != nil {
 				return err
 			}
-			*s = smallStream{incarnation: made.GetIncarnation()}
+			*s = archivedStream{incarnation: made.GetIncarnation()}
 		}
 		value := fmt.Sprintf("%s of stream %d.", label, i)
 		if i < largeStreams || i < largeStreams+mixedStreams && (i+len(s.values))%2 == 0 {
-			value += strings.Repeat("x", 2*sharedBelow)
+			value += strings.Repeat("x", 2*largeRecord)
 		}
 		s.values = append(s.values, value)
 		_, err := c.Append(ctx, smallName(i), []sdk.Record{{Value: []byte(value)}}, sdk.AppendOptions{Idempotent: true, Ack: sdk.AckArchive})
@@ -76,13 +76,13 @@ func (all smallStreams) write(ctx context.Context, c *sdk.Client, label string) 
 }
 
 // disturb trims a tenth of the streams and deletes a fiftieth. Each turn chooses other ones.
-func (all smallStreams) disturb(ctx context.Context, c *sdk.Client, turn int) error {
-	return all.each(ctx, func(ctx context.Context, i int, s *smallStream) (err error) {
+func (all archivedStreams) disturb(ctx context.Context, c *sdk.Client, turn int) error {
+	return all.each(ctx, func(ctx context.Context, i int, s *archivedStream) (err error) {
 		switch {
 		case s.incarnation == 0:
 		case i%50 == 20+turn:
 			_, err = c.DeleteStream(ctx, smallName(i), s.incarnation)
-			*s = smallStream{}
+			*s = archivedStream{}
 		case i%10 == 3+turn:
 			// The archived record after the trim takes the new start offset to the bucket.
 			s.start = uint64(len(s.values))
@@ -96,8 +96,8 @@ func (all smallStreams) disturb(ctx context.Context, c *sdk.Client, turn int) er
 }
 
 // pollute appends to a cluster whose bucket was taken over. No restore may bring these records back.
-func (all smallStreams) pollute(ctx context.Context, c *sdk.Client) error {
-	return all.each(ctx, func(ctx context.Context, i int, s *smallStream) (err error) {
+func (all archivedStreams) pollute(ctx context.Context, c *sdk.Client) error {
+	return all.each(ctx, func(ctx context.Context, i int, s *archivedStream) (err error) {
 		if s.incarnation != 0 && i%4 == 0 {
 			_, err = c.Append(ctx, smallName(i), []sdk.Record{{Value: []byte("discarded")}}, sdk.AppendOptions{Idempotent: true})
 		}
@@ -106,19 +106,19 @@ func (all smallStreams) pollute(ctx context.Context, c *sdk.Client) error {
 }
 
 // backTo returns the streams of an earlier time, except those that were deleted since.
-func (all smallStreams) backTo(earlier smallStreams) smallStreams {
+func (all archivedStreams) backTo(earlier archivedStreams) archivedStreams {
 	out := slices.Clone(earlier)
 	for i := range out {
 		if out[i].incarnation != all[i].incarnation {
-			out[i] = smallStream{}
+			out[i] = archivedStream{}
 		}
 	}
 	return out
 }
 
 // verify reads every stream.
-func (all smallStreams) verify(ctx context.Context, c *sdk.Client) error {
-	return all.each(ctx, func(ctx context.Context, i int, s *smallStream) error {
+func (all archivedStreams) verify(ctx context.Context, c *sdk.Client) error {
+	return all.each(ctx, func(ctx context.Context, i int, s *archivedStream) error {
 		if s.incarnation == 0 {
 			_, err := c.GetStream(ctx, smallName(i))
 			if errors.Is(err, sdk.ErrNotFound) || errors.Is(err, sdk.ErrStreamDeleted) {
@@ -152,7 +152,7 @@ func awaitDelete(ctx context.Context, c *sdk.Client, f *front.Front) error {
 	begin := time.Now()
 	made, err := c.CreateStream(ctx, name, sdk.CreateOptions{Shards: 1})
 	if err == nil {
-		_, err = c.Append(ctx, name, []sdk.Record{{Value: make([]byte, 2*sharedBelow)}}, sdk.AppendOptions{Idempotent: true, Ack: sdk.AckArchive})
+		_, err = c.Append(ctx, name, []sdk.Record{{Value: make([]byte, 2*largeRecord)}}, sdk.AppendOptions{Idempotent: true, Ack: sdk.AckArchive})
 	}
 	if err == nil {
 		_, err = c.DeleteStream(ctx, name, made.GetIncarnation())
@@ -167,16 +167,16 @@ func awaitDelete(ctx context.Context, c *sdk.Client, f *front.Front) error {
 }
 
 // fillSmall writes to the small streams twice, and trims and deletes some in between.
-func (p *Play) fillSmall(ctx context.Context, label string, turn int) error {
-	c := p.load.client
-	if err := errors.Join(p.small.write(ctx, c, label), p.small.disturb(ctx, c, turn)); err != nil {
+func (d *disaster) fillSmall(ctx context.Context, label string, turn int) error {
+	c := d.load.client
+	if err := errors.Join(d.archived.write(ctx, c, label), d.archived.disturb(ctx, c, turn)); err != nil {
 		return err
 	}
-	return errors.Join(p.small.write(ctx, c, label+" again"), p.small.disturb(ctx, c, turn+2))
+	return errors.Join(d.archived.write(ctx, c, label+" again"), d.archived.disturb(ctx, c, turn+2))
 }
 
 // checkSmall checks the small streams of the present cluster.
-func (p *Play) checkSmall(ctx context.Context) {
-	p.check(p.small.verify(ctx, p.load.client), "%d streams of few records, %d of them with large ones, have what was archived; none that was deleted is back",
-		len(p.small), largeStreams+mixedStreams)
+func (d *disaster) checkSmall(ctx context.Context) {
+	d.expect(d.archived.verify(ctx, d.load.client), "%d streams of few records, %d of them with large ones, have what was archived; none that was deleted is back",
+		len(d.archived), largeStreams+mixedStreams)
 }

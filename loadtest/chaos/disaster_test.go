@@ -3,11 +3,9 @@
 package main
 
 import (
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/store/minio"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 
@@ -15,22 +13,16 @@ import (
 //
 // The short form, on one object store.
 func TestT8_EverythingButTheBucketIsGone(t *testing.T) {
-	t.Chdir("../../..")
-	s := Setting{Dir: t.TempDir(), Beat: time.Second, Seed: 1, Small: 200}
-	s.Varve = cluster.Binary(t)
-	if err := s.Build(t.Context(), t.TempDir()); err != nil {
+	chosen, err := choose("disaster", 3)
+	if err != nil {
 		t.Fatal(err)
 	}
-	var report strings.Builder
-	ok, err := Run(t.Context(), minio.Program(), s, &report)
-	// The report is long, and a test runner may show only its first lines.
-	for line := range strings.Lines(report.String()) {
-		if strings.HasPrefix(line, "WRONG") || !ok && strings.HasSuffix(line, " cluster\n") {
-			t.Error(line)
-		}
+	setting := cluster.Setting{Programs: programs, Dir: t.TempDir()}
+	results, err := play(t.Context(), setting, chosen, options{smallCount: 200}, 1, time.Second)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if err != nil || !ok {
-		t.Errorf("not every check holds: %v", err)
+	if r := results[0]; !r.OK() {
+		t.Errorf("%d acknowledged; %q; %v", r.Acked, r.Examples, r.Err)
 	}
-	t.Log(report.String())
 }

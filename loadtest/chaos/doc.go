@@ -44,6 +44,16 @@
 //	member-pauses  two members are paused briefly, one after the other: the brokers without one still obey SIGTERM
 //	five-kill, five-pause, five-power, five-rolling  as the scenarios without the prefix
 //
+// The scenarios disaster, on MinIO, and disaster-versity lose one cluster after the other. No record that was
+// acknowledged as archived may be missing, and no deleted stream may return:
+//
+//	first   under load, it is restored into another prefix, and then in place by mistake, after which it takes
+//	        its bucket back; then all machines lose their power and their disks
+//	second  restored from the bucket; before that, fsck must name each object in which a bit is flipped
+//	third   restored from the same bucket while the second still runs: neither harms the other
+//	fourth  restored from a snapshot of the second
+//	fifth   restored from a backup copy that was made under load, after the fourth and its object store are lost
+//
 // The scenario overload runs only if -only names it. For the time of -overload, 512 appends and 512 creations
 // are always in flight, and no broker may be demoted.
 //

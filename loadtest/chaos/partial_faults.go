@@ -24,7 +24,12 @@ const (
 	smallDisks           // The disks are tmpfs, because the catalog's reserve needs fallocate. Mounting them needs root.
 	plainCluster         // The brokers have their default settings, real disks and a real network.
 	fiveBrokers          // Two of them have no catalog member, and a shard has three replicas.
+	lostOnMinIO          // A disaster loses these three brokers.
+	lostOnVersity        // The same, with the Versity S3 Gateway as the object store.
 )
+
+// isLost reports whether the cluster is gone at the end of its scenario.
+func (l layout) isLost() bool { return l == lostOnMinIO || l == lostOnVersity }
 
 func (s *Stage) denyBucket(victim int) (heal func() error, err error) {
 	s.fronts[victim].Disturb(front.Trouble{Deny: true})

@@ -82,7 +82,7 @@ var anyLabel = regexp.MustCompile(`<record \d+ of \d+>`)
 // syncedValue gives stream 0 only segments, stream 1 segments and slices in turn, and the others only slices.
 func syncedValue(stream int, offset uint64) string {
 	if stream == 0 || stream == 1 && offset%2 == 0 {
-		return label(stream, offset) + strings.Repeat("x", sharedBelow)
+		return label(stream, offset) + strings.Repeat("x", largeRecord)
 	}
 	return label(stream, offset)
 }
@@ -90,7 +90,7 @@ func syncedValue(stream int, offset uint64) string {
 // brokerOn returns a broker that does not run yet, and its client. Its compactor runs every second.
 func brokerOn(t *testing.T, s *minio.Server, bucket string) (*cluster.Cluster, *sdk.Client) {
 	setting := cluster.Plain(cluster.Binary(t), t.TempDir(), 1, cluster.SmallLogFiles,
-		"--auto-create", "--sweep-interval=100ms", "--shared-below", fmt.Sprint(sharedBelow))
+		"--auto-create", "--sweep-interval=100ms", "--shared-below", fmt.Sprint(largeRecord))
 	setting.Objects, setting.Env = s.URL(bucket, prefix), s.Env()
 	c := cluster.ForTest(t, setting)
 	client, err := cluster.Dial(c.Servers)

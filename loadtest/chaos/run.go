@@ -57,7 +57,9 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	if s.alone != nil {
 		h, givenUp, err := s.alone(stage, ctx)
 		r.Report, r.GivenUp, r.Err = check.Check(&h), givenUp, err
-		if !s.periodic && err == nil { // The other scenario leaves every shard waiting for an abandon.
+		// The periodic scenario leaves every shard waiting for an abandon.
+		serves := !s.periodic && !s.layout.isLost()
+		if serves && err == nil {
 			r.Err = stage.audit(ctx, &r.Report)
 		}
 		return r

@@ -76,6 +76,8 @@ var scenarios = []Scenario{
 	onFive(fivePrefix+"pause", eachBroker((*Stage).pause)),
 	onFive(fivePrefix+"power", eachBroker((*Stage).power)),
 	onFive(fivePrefix+"rolling", eachBroker((*Stage).restart)),
+	{name: "disaster", brokers: 3, alone: (*Stage).disaster, layout: lostOnMinIO},
+	{name: "disaster-versity", brokers: 3, alone: (*Stage).disaster, layout: lostOnVersity},
 	{name: "overload", brokers: 3, run: (*Stage).overload, layout: plainCluster, onRequest: true},
 }
 
