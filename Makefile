@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check stack stack-down chaos disaster explore sim invariants bench compare soak clean
+.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check stack stack-down chaos explore sim invariants bench compare soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -55,7 +55,7 @@ test-short:     # Run the tests of the quick packages, at reduced sizes.
 test-system:    # Run the tests that need FUSE, strace or other programs (deps).
 	go run ./infra/ci/testrun -system -jobs 2 $(ARGS)
 
-test-upgrade:   # Check this tree against every release: stored data, rolling upgrade, clients and APIs.
+test-upgrade:   # Check the stored data of every release, the upgrade, and the clients and examples of the last one (deps).
 	go run ./loadtest/upgrade $(ARGS)
 
 test-seaweedfs: # Run the object store tests and a restore on SeaweedFS (deps).
@@ -84,11 +84,8 @@ test-clients:   # Run a sample of test-kafka and test-sdks, and lint the SDKs an
 check:          # Check formatting, vet, linters, modules, generated code and import rules (deps).
 	go run ./infra/ci/check $(ARGS)
 
-chaos:          # Inject faults into three and five brokers under load (deps).
+chaos:          # Inject faults into three and five brokers under load, and restore lost clusters (deps).
 	go run ./loadtest/chaos
-
-disaster:       # Destroy a cluster and restore it from its bucket, and then from a backup copy (deps).
-	go run ./loadtest/chaos/disaster
 
 explore:        # Check every order of events among a few replicas of a shard.
 	go test -vet=off -count=1 -timeout=2h -v -run='^TestExplore' ./services/internal/replica/explore -reach=1

@@ -35,7 +35,7 @@ var longest = []string{
 	"services/internal/test/feature", "services/internal/test/storage", "services/internal/test/recovery",
 	"services/internal/test/server", "infra/ci/manual", "services/internal/node/restore", "services/internal/protocol/connect",
 	"services/internal/protocol/kafka", "services/internal/node", "services/internal/cluster/control",
-	"loadtest/tour", "loadtest/runner/local", "loadtest/chaos/disaster", "loadtest/runner", "sdk",
+	"loadtest/tour", "loadtest/runner/local", "loadtest/chaos", "loadtest/runner", "sdk",
 }
 
 // realTime lists the packages whose tests wait for real timers, sockets or child processes. They run

@@ -9,7 +9,7 @@ type Released struct {
 	Level  int // The highest format level that it writes.
 }
 
-// Releases lists all releases, oldest first. `make test-upgrade` compares this tree with each of them.
+// Releases lists all releases, oldest first. `make test-upgrade` opens the stored data of each of them.
 func Releases() []Released {
 	return []Released{
 		{Release, 1}, // 0.1.0
