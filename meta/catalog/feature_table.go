@@ -27,9 +27,6 @@ const feedSourceLevel uint16 = 5
 // migrationLevel is the format level of the rows for a move from Kafka, and of group scopes.
 const migrationLevel uint16 = 5
 
-// pagesLevel is the format level of the catalog's pages.
-const pagesLevel uint16 = 5
-
 // safeDefaultsLevel is the format level of [FeatureSafeDefaults] and [FeatureTypedQueueCalls].
 const safeDefaultsLevel uint16 = 6
 
