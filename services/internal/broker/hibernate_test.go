@@ -91,7 +91,7 @@ func TestT14_ASleeperMissedTheNap(t *testing.T) {
 // Rows: T14, D4
 func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, hibernateAfter}})
+		c := trio(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, "--hibernate-after=90s"}})
 		id := c.Nodes[0].Create("logs/app")
 		c.Nodes.Archive(id, "0")
 		brokertest.AwaitHibernation(c.Nodes[0], 3*time.Hour+30*time.Minute, id)
@@ -100,7 +100,7 @@ func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 		for i := range 5 {
 			want = append(want, fmt.Sprint(i+1))
 			c.Nodes.Archive(id, want[i+1])
-			time.Sleep(2 * time.Minute)
+			time.Sleep(30 * time.Second)
 		}
 		if _, err := c.Nodes[0].Store.LoadManifest(t.Context(), id, tiering.ManifestID{Lineage: base.Lineage, Mark: base.Mark}); !errors.Is(err, bucket.ErrNotExist) {
 			t.Fatalf("the base's manifest is there still: %v", err)

@@ -286,25 +286,23 @@ func TestD13_BrokenCopyIsAbandoned(t *testing.T) {
 //
 // Rows: E17, N2
 func TestE17_OlderCatalogIsOvertaken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		kv := memkv.New(memkv.Options{})
-		n := nodetest.StartNode(t, nodetest.Options{KV: kv, Tune: brokertest.Mutated(broker.Twins{TrustRewound: true})})
-		id := n.Create("logs/app")
-		n.Append(id, "0")
-		older := kv.Backup()
-		all := []string{"0"}
-		for range 4 {
-			stops["clean stop"](n)
-			n.Start()
-			all = append(all, "more")
-			n.Append(id, "more")
-		}
+	kv := memkv.New(memkv.Options{})
+	n := nodetest.StartNode(t, nodetest.Options{KV: kv, Tune: brokertest.Mutated(broker.Twins{TrustRewound: true})})
+	id := n.Create("logs/app")
+	n.Append(id, "0")
+	older := kv.Backup()
+	all := []string{"0"}
+	for range 4 {
 		stops["clean stop"](n)
 		n.Start()
-		kv.Rewind(older)
-		n.Append(id, "after")
-		want(t, n.Read(id, 0), append(all, "after")...)
-	})
+		all = append(all, "more")
+		n.Append(id, "more")
+	}
+	stops["clean stop"](n)
+	n.Start()
+	kv.Rewind(older)
+	n.Append(id, "after")
+	want(t, n.Read(id, 0), append(all, "after")...)
 }
 
 // duplicate adds a machine with a broker's name and a copy of its disk, and does not start it.

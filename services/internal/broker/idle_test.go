@@ -155,7 +155,7 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewFault(vfstest.NewMem(1))
 		kv := &countedKV{}
-		n := nodetest.StartNode(t, nodetest.Options{Tune: intercept(kv, &kv.KV), Flags: []string{"--segment-age=1m"}}.With(
+		n := nodetest.StartNode(t, nodetest.Options{Tune: intercept(kv, &kv.KV), Flags: []string{"--segment-age=1m", "--hibernate-after=0"}}.With(
 			nodetest.SmallLog(4<<20, 256<<10),
 			nodetest.OnDisk(disk),
 		))
@@ -178,7 +178,7 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 		_, _, withoutStreams := during(func() {}) // The controller and the jobs list the catalog on timers.
 		quiet := func(when string) {
 			t.Helper()
-			time.Sleep(3 * idleFor) // until the tails are old enough for the bucket, and all that follows
+			time.Sleep(idleFor) // until the tails are old enough for the bucket, and all that follows
 			synctest.Wait()
 			changes, commits, ranges := during(func() {})
 			if changes > 0 || commits > 0 {

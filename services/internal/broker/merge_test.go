@@ -160,8 +160,11 @@ func mergeHeldUp(t *testing.T, step int) bool {
 		t.Errorf("%q", got)
 	}
 	leader := c.Leader(id)
-	if err := leader.Broker.Sweep(c.Context(), id); err != nil && !errors.Is(err, meta.ErrUnavailable) {
-		t.Error(err)
+	for range 2 { // The first collection finds the old leader's upload, and the second deletes it after the grace.
+		if err := leader.Broker.Sweep(c.Context(), id); err != nil && !errors.Is(err, meta.ErrUnavailable) {
+			t.Error(err)
+		}
+		time.Sleep(5 * time.Second)
 	}
 	if m := newest(leader, id); len(m.Segments) > 12 {
 		t.Errorf("%d segments are listed", len(m.Segments))

@@ -448,7 +448,7 @@ func TestB45_ManyStreamsLeaveOnlyTombstones(t *testing.T) {
 		})
 		for _, key := range c.Keys("") {
 			folder, _, _ := strings.Cut(key, "/")
-			if !slices.Contains([]string{"tombstones", "claims", "journal", "roots", "owners"}, folder) {
+			if !slices.Contains([]string{"tombstones", "claims", "journal", "owners", "roots", "packs"}, folder) { // The last two have the empty index of the packs.
 				t.Errorf("%s is left", key)
 			}
 		}

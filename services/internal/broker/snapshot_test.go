@@ -138,7 +138,7 @@ func TestT4_APurgeByNameTakesWhatSnapshotsKeep(t *testing.T) {
 func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 	for seed := range nodetest.Sized(12, 3) {
 		synctest.Test(t, func(t *testing.T) {
-			c := nodetest.Start(t, nodetest.Options{Brokers: 3, Flags: []string{"--sweep-interval=7s", "--hibernate-after=1m"}})
+			c := nodetest.Start(t, nodetest.Options{Brokers: 3, Flags: []string{"--sweep-interval=7s", "--hibernate-after=1m", shortGrace}})
 			n := c.Nodes[0]
 			var ids []meta.ShardID
 			for i := range 6 {
@@ -171,7 +171,7 @@ func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 					}
 				}
 			}
-			time.Sleep(5 * time.Minute)
+			time.Sleep(2 * time.Minute)
 			rows, err := up[0].Catalog.Snapshots().List(t.Context())
 			if err != nil || len(rows) > 1 || len(rows) == 0 && seed%4 != 1 {
 				t.Fatalf("seed %d: %+v, %v", seed, rows, err)
@@ -227,7 +227,7 @@ func readable(t *testing.T, n *nodetest.Node, id meta.SnapshotID) {
 // Rows: T4, B179. A stream is captured, then deleted, before there is a snapshot that names it.
 func TestT4_NothingGoesWhileASnapshotIsTaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := nodetest.StartNode(t, nodetest.Options{Flags: []string{"--sweep-interval=1s"}})
+		n := nodetest.StartNode(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, "--sweep-interval=1s"}})
 		id := n.Create("logs/app")
 		n.Append(id, "first of all")
 		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "snapshot.json", Times: 1})
@@ -319,7 +319,7 @@ func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 		}
 		for range 4 {
 			c.Nodes.Archive(id, "more")
-			time.Sleep(time.Minute)
+			time.Sleep(20 * time.Second)
 		}
 		leader := c.Leader(id)
 		n = c.Nodes.Without(leader)[0]
@@ -331,7 +331,7 @@ func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		snap, err := n.Store.LoadSnapshot(t.Context(), row.ID)
 		if err != nil || len(snap.Missing) != 1 {
 			t.Fatalf("%+v, %v", snap, err)

@@ -20,7 +20,7 @@ import (
 // snapshot that something is copied out of is not deleted by itself.
 func TestT4_ACopyThatCantBeMade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.Start(t, nodetest.Options{})
+		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly}})
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		n.Archive(id, "old")
