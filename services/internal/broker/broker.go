@@ -274,7 +274,7 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	if b.opts.Cluster != nil {
 		// Not held for being asked for: only who leads or is named a member holds it.
 		s := newShard(b, id, 0, replica.NewDurable())
-		if _, err := s.grant(ctx, row, func() {}); elsewhere(err) {
+		if _, err := s.grantUnheld(ctx, row); elsewhere(err) {
 			return nil, b.named(err)
 		}
 	}

@@ -186,14 +186,36 @@ func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err erro
 // would all be slow, and time out after most of their work.
 const maxGrants = 128
 
-// grantInTurn is grant for an election, which waits for its turn. It also reads the shard's stream.
-func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream Stream, err error) {
+// awaitTurn waits until an election may use the catalog. The caller calls endTurn at least once.
+func (s *shard) awaitTurn(ctx context.Context) (endTurn func(), err error) {
 	select {
 	case s.b.grants <- struct{}{}:
+		return sync.OnceFunc(func() { <-s.b.grants }), nil
 	case <-ctx.Done():
-		return row, stream, meta.Errorf(meta.ErrUnavailable, "shard %s: timed out behind the elections of other shards: %w", s.id, context.Cause(ctx))
+		return nil, meta.Errorf(meta.ErrUnavailable, "shard %s: timed out behind the elections of other shards: %w", s.id, context.Cause(ctx))
 	}
-	endTurn := sync.OnceFunc(func() { <-s.b.grants })
+}
+
+// grantUnheld is grant for a shard that this broker does not hold. Only a shard without members waits
+// for its turn, so that requests for shards with other leaders are not delayed by many first elections.
+func (s *shard) grantUnheld(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
+	if len(row.Members) > 0 {
+		return s.grant(ctx, row, func() {})
+	}
+	endTurn, err := s.awaitTurn(ctx)
+	if err != nil {
+		return row, err
+	}
+	defer endTurn()
+	return s.grant(ctx, row, endTurn)
+}
+
+// grantInTurn is grant for an election, which waits for its turn. It also reads the shard's stream.
+func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream Stream, err error) {
+	endTurn, err := s.awaitTurn(ctx)
+	if err != nil {
+		return row, stream, err
+	}
 	defer endTurn()
 	if row, err = s.b.rowToLead(ctx, s.id); err != nil {
 		return row, stream, err
