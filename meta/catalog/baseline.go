@@ -41,7 +41,7 @@ func (b Baseline) Check(ctx context.Context) error {
 	if err := b.c.Features().load(ctx); err != nil {
 		return err
 	}
-	brokers, err := b.c.BrokersHandle().List(ctx)
+	brokers, err := b.c.Brokers().List(ctx)
 	if err != nil {
 		return err
 	}

@@ -102,14 +102,14 @@ func TestRegistration(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		ctx := t.Context()
-		first, err := c.BrokersHandle().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
+		first, err := c.Brokers().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := first.Renew(ctx); err != nil {
 			t.Error(err)
 		}
-		second, err := c.BrokersHandle().Register(ctx, broker("b1", 2, catalog.BaselineLevel), ttl)
+		second, err := c.Brokers().Register(ctx, broker("b1", 2, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -119,22 +119,22 @@ func TestRegistration(t *testing.T) {
 		if err := first.End(ctx); err != nil {
 			t.Error(err)
 		}
-		if rows, err := c.BrokersHandle().List(ctx); err != nil || len(rows) != 1 || rows[0].Start != 2 {
+		if rows, err := c.Brokers().List(ctx); err != nil || len(rows) != 1 || rows[0].Start != 2 {
 			t.Errorf("its end took the new registration away: %+v, %v", rows, err)
 		}
-		if _, err := c.BrokersHandle().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl); !errors.Is(err, meta.ErrStranger) {
+		if _, err := c.Brokers().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl); !errors.Is(err, meta.ErrStranger) {
 			t.Errorf("an earlier start: %v", err)
 		}
-		if _, err := c.BrokersHandle().Drain(ctx, "b1", true); err != nil {
+		if _, err := c.Brokers().Drain(ctx, "b1", true); err != nil {
 			t.Error(err)
 		}
-		if rows, _ := c.BrokersHandle().List(ctx); len(rows) != 1 || !rows[0].Draining {
+		if rows, _ := c.Brokers().List(ctx); len(rows) != 1 || !rows[0].Draining {
 			t.Errorf("%+v", rows)
 		}
 		if err := second.End(ctx); err != nil {
 			t.Error(err)
 		}
-		if rows, _ := c.BrokersHandle().List(ctx); len(rows) != 0 {
+		if rows, _ := c.Brokers().List(ctx); len(rows) != 0 {
 			t.Errorf("%d brokers after the end", len(rows))
 		}
 	})
@@ -145,11 +145,11 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{Features: map[string]uint16{"merge": 1, "two": nextLevel}})
 		ctx := t.Context()
-		old, err := c.BrokersHandle().Register(ctx, broker("old", 1, catalog.BaselineLevel), ttl)
+		old, err := c.Brokers().Register(ctx, broker("old", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.BrokersHandle().Register(ctx, broker("new", 1, nextLevel, "merge", "two"), ttl); err != nil {
+		if _, err := c.Brokers().Register(ctx, broker("new", 1, nextLevel, "merge", "two"), ttl); err != nil {
 			t.Fatal(err)
 		}
 		for _, feature := range []string{"merge", "two"} {
@@ -166,10 +166,10 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		if err := errors.Join(c.Features().Finalize(ctx, "merge"), c.Features().Finalize(ctx, "two"), c.Features().Finalize(ctx, "two")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.BrokersHandle().Register(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+		if _, err := c.Brokers().Register(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("a broker without the feature registered: %v", err)
 		}
-		if _, err := c.BrokersHandle().Register(ctx, broker("old", 2, catalog.BaselineLevel, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+		if _, err := c.Brokers().Register(ctx, broker("old", 2, catalog.BaselineLevel, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("a broker of a lower level registered: %v", err)
 		}
 		if _, err := catalog.Open(ctx, kv, catalog.Options{}); !errors.Is(err, meta.ErrFormatLevel) {
@@ -180,7 +180,7 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{})
 		d := reopen(t, &between{KV: kv, do: func() {
-			if _, err := c.BrokersHandle().Register(t.Context(), broker("old", 1, catalog.BaselineLevel), ttl); err != nil {
+			if _, err := c.Brokers().Register(t.Context(), broker("old", 1, catalog.BaselineLevel), ttl); err != nil {
 				t.Error(err)
 			}
 		}}, catalog.Options{Features: map[string]uint16{"merge": 1}})
@@ -243,7 +243,7 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 		ctx := t.Context()
 		old := setUp(t, kv, catalog.Options{Twins: twins})
 		row := grant(t, old, create(t, old, "a"), "b1")
-		s, err := old.BrokersHandle().Register(ctx, broker("b9", 1, nextLevel, "two"), ttl)
+		s, err := old.Brokers().Register(ctx, broker("b9", 1, nextLevel, "two"), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -263,8 +263,8 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 		errs["floor"] = old.Restore().RaiseFloor(ctx, 1<<60)
 		_, errs["snapshot"] = old.Snapshots().Begin(ctx, "b1", 7, false)
 		errs["tombstone"] = old.Tombstones().Raise(ctx, meta.Tombstone{Stream: name("z"), Through: 1})
-		_, errs["register"] = old.BrokersHandle().Register(ctx, broker("b8", 1, nextLevel, "two"), ttl)
-		_, errs["drain"] = old.BrokersHandle().Drain(ctx, "b9", true)
+		_, errs["register"] = old.Brokers().Register(ctx, broker("b8", 1, nextLevel, "two"), ttl)
+		_, errs["drain"] = old.Brokers().Drain(ctx, "b9", true)
 		_, errs["delete"] = old.Streams().Delete(ctx, name("b"), 0)
 		return errs
 	}
@@ -289,11 +289,11 @@ func TestElectionFencesTheController(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		ctx := t.Context()
 		c := setUp(t, kv, catalog.Options{})
-		s1, err := c.BrokersHandle().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
+		s1, err := c.Brokers().Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s2, err := c.BrokersHandle().Register(ctx, broker("b2", 1, catalog.BaselineLevel), ttl)
+		s2, err := c.Brokers().Register(ctx, broker("b2", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}

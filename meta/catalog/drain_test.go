@@ -16,25 +16,25 @@ func TestDrainHoldsForOneStart(t *testing.T) {
 		hook := &between{KV: kv}
 		c := setUp(t, kv, catalog.Options{})
 		start := func(n uint64) *catalog.Session {
-			s, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b1", Storage: member("b1").Storage, Start: n, Boot: meta.BootNonce(n), Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+			s, err := c.Brokers().Register(t.Context(), catalog.BrokerRow{ID: "b1", Storage: member("b1").Storage, Start: n, Boot: meta.BootNonce(n), Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return s
 		}
 		stored := func() catalog.BrokerRow {
-			rows, err := c.BrokersHandle().List(t.Context())
+			rows, err := c.Brokers().List(t.Context())
 			if err != nil || len(rows) != 1 {
 				t.Fatal(rows, err)
 			}
 			return rows[0]
 		}
-		if _, err := c.BrokersHandle().Drain(t.Context(), "b1", true); !errors.Is(err, meta.ErrNotFound) {
+		if _, err := c.Brokers().Drain(t.Context(), "b1", true); !errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("a broker that is not there drains: %v", err)
 		}
 		one := start(1)
 		for _, draining := range []bool{true, true, false, true} {
-			if row, err := c.BrokersHandle().Drain(t.Context(), "b1", draining); err != nil || row.Draining != draining || stored().Draining != draining {
+			if row, err := c.Brokers().Drain(t.Context(), "b1", draining); err != nil || row.Draining != draining || stored().Draining != draining {
 				t.Errorf("%+v, %v; stored %+v", row, err, stored())
 			}
 		}
@@ -46,7 +46,7 @@ func TestDrainHoldsForOneStart(t *testing.T) {
 			t.Error("a new start drains")
 		}
 		hook.do = func() { start(3) }
-		if _, err := reopen(t, hook, catalog.Options{}).BrokersHandle().Drain(t.Context(), "b1", true); !errors.Is(err, meta.ErrConflict) || stored().Start != 3 || stored().Draining {
+		if _, err := reopen(t, hook, catalog.Options{}).Brokers().Drain(t.Context(), "b1", true); !errors.Is(err, meta.ErrConflict) || stored().Start != 3 || stored().Draining {
 			t.Errorf("%v; stored %+v", err, stored())
 		}
 		if err := two.Renew(t.Context()); !errors.Is(err, kvstore.ErrLease) {

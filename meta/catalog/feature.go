@@ -74,7 +74,7 @@ func (x Features) Finalize(ctx context.Context, name string) error {
 		if err != nil {
 			return none, err
 		}
-		brokers, err := x.c.BrokersHandle().List(ctx)
+		brokers, err := x.c.Brokers().List(ctx)
 		if err != nil {
 			return none, err
 		}
@@ -154,7 +154,7 @@ func (x Features) AbsentBrokers(ctx context.Context) ([]meta.BrokerID, error) {
 	if err != nil {
 		return nil, err
 	}
-	registered, err := x.c.BrokersHandle().List(ctx)
+	registered, err := x.c.Brokers().List(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func TestPurgeWholeCoversPurgesAndChecks(t *testing.T) {
 	for i := range kvstore.MaxOps {
 		deleted = append(deleted, meta.Tombstone{Stream: name("a"), Through: meta.Incarnation(i + 1)})
 	}
-	if err := c.PurgesHandle().Again(t.Context(), deleted); err != nil {
+	if err := c.Purges().Again(t.Context(), deleted); err != nil {
 		t.Fatal(err)
 	}
 	before, err := catalogtest.OpenPurges(t.Context(), c)
@@ -57,9 +57,9 @@ func TestPurgeWholeCoversPurgesAndChecks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, step := range []error{
-		c.PurgesHandle().Finish(t.Context(), before[0]),
-		c.PurgesHandle().MakeWhole(t.Context(), name("a")),
-		c.PurgesHandle().Finish(t.Context(), before[1]), // It was read before the change, so it stays open.
+		c.Purges().Finish(t.Context(), before[0]),
+		c.Purges().MakeWhole(t.Context(), name("a")),
+		c.Purges().Finish(t.Context(), before[1]), // It was read before the change, so it stays open.
 	} {
 		if step != nil {
 			t.Fatal(step)

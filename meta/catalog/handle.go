@@ -45,8 +45,8 @@ func (c *Catalog) rowCounts() rowCounts { return rowCounts{c} }
 // Tokens returns the handle for tokens and the brokers' keys.
 func (c *Catalog) Tokens() Tokens { return Tokens{c} }
 
-// BrokersHandle returns the handle for the registrations of brokers.
-func (c *Catalog) BrokersHandle() Brokers { return Brokers{c} }
+// Brokers returns the handle for the registrations of brokers.
+func (c *Catalog) Brokers() Brokers { return Brokers{c} }
 
 // KafkaBrokers returns the handle for the brokers as Kafka clients know them.
 func (c *Catalog) KafkaBrokers() KafkaBrokers { return KafkaBrokers{c} }
@@ -72,8 +72,8 @@ func (c *Catalog) BucketClaim() BucketClaim { return BucketClaim{c} }
 // Tombstones returns the handle for the names that were deleted.
 func (c *Catalog) Tombstones() Tombstones { return Tombstones{c} }
 
-// PurgesHandle returns the handle for the removal of deleted streams from the bucket.
-func (c *Catalog) PurgesHandle() Purges { return Purges{c} }
+// Purges returns the handle for the removal of deleted streams from the bucket.
+func (c *Catalog) Purges() Purges { return Purges{c} }
 
 // PurgedNames returns the handle for the names that must not come back.
 func (c *Catalog) PurgedNames() PurgedNames { return PurgedNames{c} }

@@ -120,7 +120,7 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 		t.Fatal(err)
 	}
 	clock.add(time.Hour)
-	if err := c.PurgesHandle().MakeWhole(ctx, name("app")); err != nil {
+	if err := c.Purges().MakeWhole(ctx, name("app")); err != nil {
 		t.Fatal(err)
 	}
 	// Neither a repeated note nor a round that read the old notes may undo that.

@@ -244,7 +244,7 @@ func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
 	if err := c.PackPurges().Add(ctx, notes); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.PurgesHandle().MakeWhole(ctx, name("s7")); err != nil {
+	if err := c.Purges().MakeWhole(ctx, name("s7")); err != nil {
 		t.Fatal(err)
 	}
 	if got := kv.inRequests.Load(); got > 100 {

@@ -44,7 +44,7 @@ func TestE25_GrantCopiesMembersVerbatim(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{})
 		before := grant(t, c, create(t, c, "a"), "b1", "b2", "b3")
 		other := member("other")
-		if _, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: other.Storage, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl); err != nil {
+		if _, err := c.Brokers().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: other.Storage, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl); err != nil {
 			t.Fatal(err)
 		}
 		d := reopen(t, kv, catalog.Options{Twins: twins})
@@ -102,11 +102,11 @@ func TestE24_AGrantToABootThatIsGone(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		row := grant(t, c, create(t, c, "a"), "b1", "b2")
-		first, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 1, Boot: 8, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+		first, err := c.Brokers().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 1, Boot: 8, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		second, err := c.BrokersHandle().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 2, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+		second, err := c.Brokers().Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 2, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -54,7 +54,7 @@ func (x Shards) Grant(ctx context.Context, row ShardRow, leader meta.Member, boo
 
 // membersFromRegistrations is what a grant must never do.
 func (x Shards) membersFromRegistrations(ctx context.Context, row ShardRow) (ShardRow, error) {
-	brokers, err := x.c.BrokersHandle().List(ctx)
+	brokers, err := x.c.Brokers().List(ctx)
 	for _, b := range brokers {
 		for i, m := range row.Members {
 			if m.Broker == b.ID {

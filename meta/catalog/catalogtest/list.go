@@ -10,12 +10,12 @@ import (
 
 // OpenPurges returns the purges that are not finished, in the order of their keys.
 func OpenPurges(ctx context.Context, c *catalog.Catalog) ([]catalog.PurgeRow, error) {
-	return collect(c.PurgesHandle().Pages(ctx, ""))
+	return collect(c.Purges().Pages(ctx, ""))
 }
 
 // PurgeChecks returns the finished purges that are still to be checked.
 func PurgeChecks(ctx context.Context, c *catalog.Catalog) ([]catalog.PurgeRow, error) {
-	return collect(c.PurgesHandle().CheckPages(ctx))
+	return collect(c.Purges().CheckPages(ctx))
 }
 
 // PackPurges returns the notes of the deleted incarnations that packs may hold.

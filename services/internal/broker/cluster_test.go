@@ -386,14 +386,14 @@ func TestADrainOutlivesTheLease(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Brokers: 2, Tune: away.wrap})
 		drains := func(n int) bool {
 			t.Helper()
-			rows, err := c.Nodes[0].Catalog.BrokersHandle().List(t.Context())
+			rows, err := c.Nodes[0].Catalog.Brokers().List(t.Context())
 			if err != nil || len(rows) != n {
 				t.Fatalf("%d brokers are registered, %v; want %d", len(rows), err, n)
 			}
 			return rows[n-1].Draining
 		}
 		time.Sleep(2 * time.Second)
-		if _, err := c.Nodes[0].Catalog.BrokersHandle().Drain(t.Context(), c.Nodes[1].ID, true); err != nil {
+		if _, err := c.Nodes[0].Catalog.Brokers().Drain(t.Context(), c.Nodes[1].ID, true); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)

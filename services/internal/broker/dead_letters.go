@@ -34,7 +34,7 @@ func (b *Broker) deleteDeadLetters(ctx context.Context, source meta.StreamName, 
 // purgeDeadLetters makes the purges of a name's dead-letter streams remove what snapshots keep.
 func (b *Broker) purgeDeadLetters(ctx context.Context, source meta.StreamName) error {
 	each := func(prefix string, visit func(catalog.PurgeRow) error) error {
-		for page, err := range b.opts.Catalog.PurgesHandle().Pages(ctx, prefix) {
+		for page, err := range b.opts.Catalog.Purges().Pages(ctx, prefix) {
 			for i := 0; i < len(page) && err == nil; i++ {
 				err = visit(page[i])
 			}
@@ -49,5 +49,5 @@ func (b *Broker) purgeDeadLetters(ctx context.Context, source meta.StreamName) e
 		return err
 	}
 	internal := meta.InternalStream(meta.InternalPrefixOf(source))
-	return each(internal.Escaped(), func(row catalog.PurgeRow) error { return b.opts.Catalog.PurgesHandle().MakeWhole(ctx, row.Stream) })
+	return each(internal.Escaped(), func(row catalog.PurgeRow) error { return b.opts.Catalog.Purges().MakeWhole(ctx, row.Stream) })
 }

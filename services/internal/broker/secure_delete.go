@@ -15,7 +15,7 @@ func (b *Broker) SecureDeleted(ctx context.Context, n meta.StreamName) error {
 	if t.Through == 0 { // A tombstone leaves the catalog only after the bucket has it.
 		return nil
 	}
-	open, _, err := b.opts.Catalog.PurgesHandle().State(ctx, n, t.Through)
+	open, _, err := b.opts.Catalog.Purges().State(ctx, n, t.Through)
 	if err != nil {
 		return err
 	}

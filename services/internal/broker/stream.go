@@ -43,7 +43,7 @@ func (b *Broker) Purge(ctx context.Context, n meta.StreamName, incarnation meta.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), purgeTimeout)
 	defer cancel()
 	defer b.purgeSoon()
-	err = b.opts.Catalog.PurgesHandle().MakeWhole(ctx, n)
+	err = b.opts.Catalog.Purges().MakeWhole(ctx, n)
 	safe = b.completeDelete(ctx, gone)
 	if err != nil {
 		return gone, safe, err
@@ -80,7 +80,7 @@ func (b *Broker) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 	if err := b.purgeDeadLetters(ctx, n); err != nil {
 		return err
 	}
-	return b.opts.Catalog.PurgesHandle().MakeWhole(ctx, n)
+	return b.opts.Catalog.Purges().MakeWhole(ctx, n)
 }
 
 // tombstoneTimeout is how long a delete waits for the bucket.

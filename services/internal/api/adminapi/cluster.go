@@ -29,7 +29,7 @@ func (c *state) roster(ctx context.Context) (r roster, err error) {
 	if r.controller, err = c.catalog.Elections().Controller(ctx); err != nil {
 		return r, err
 	}
-	if r.registered, err = c.catalog.BrokersHandle().List(ctx); err != nil {
+	if r.registered, err = c.catalog.Brokers().List(ctx); err != nil {
 		return r, err
 	}
 	r.missing, err = c.catalog.Shards().Holders(ctx)
@@ -175,7 +175,7 @@ func (s Cluster) DrainBroker(ctx context.Context, by api.Caller, id meta.BrokerI
 		return Broker{}, err
 	}
 	if drain {
-		registered, err := s.catalog.BrokersHandle().List(ctx)
+		registered, err := s.catalog.Brokers().List(ctx)
 		if err != nil {
 			return Broker{}, err
 		}
@@ -183,7 +183,7 @@ func (s Cluster) DrainBroker(ctx context.Context, by api.Caller, id meta.BrokerI
 			return Broker{}, err
 		}
 	}
-	row, err := s.catalog.BrokersHandle().Drain(ctx, id, drain)
+	row, err := s.catalog.Brokers().Drain(ctx, id, drain)
 	if err != nil {
 		return Broker{}, err
 	}
@@ -210,7 +210,7 @@ func (s Cluster) ListFeatures(ctx context.Context, by api.Caller) ([]Feature, er
 	if err != nil {
 		return nil, err
 	}
-	registered, err := s.catalog.BrokersHandle().List(ctx)
+	registered, err := s.catalog.Brokers().List(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -41,7 +41,7 @@ func (s Shards) Describe(ctx context.Context, by api.Caller, r api.ShardRef) (ou
 	} else if err != nil {
 		return out, t.Explain(err)
 	}
-	registered, err := s.catalog.BrokersHandle().List(ctx)
+	registered, err := s.catalog.Brokers().List(ctx)
 	if err != nil {
 		return out, err
 	}

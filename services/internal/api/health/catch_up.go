@@ -16,7 +16,7 @@ func (m *Monitor) CaughtUp(ctx context.Context) error {
 	if reasons, _ := m.Readiness(); len(reasons) > 0 {
 		return errors.New(reasons[0])
 	}
-	registered, err := m.opts.Catalog.BrokersHandle().List(ctx)
+	registered, err := m.opts.Catalog.Brokers().List(ctx)
 	if err != nil {
 		return errors.New("the broker cannot read the catalog")
 	}

@@ -116,7 +116,7 @@ func (m *Monitor) Cluster(ctx context.Context, limit int) (Cluster, error) {
 
 // survey finds the problems of the brokers. Its cost does not depend on the number of shards.
 func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) {
-	registered, err := m.opts.Catalog.BrokersHandle().List(ctx)
+	registered, err := m.opts.Catalog.Brokers().List(ctx)
 	if err != nil {
 		return c, nil, err
 	}

@@ -79,7 +79,7 @@ func (b *balancer) step(ctx context.Context) (await, error) {
 	if err != nil {
 		return nil, err
 	}
-	here, err := b.cat.BrokersHandle().List(ctx)
+	here, err := b.cat.Brokers().List(ctx)
 	if err != nil {
 		return nil, err
 	}

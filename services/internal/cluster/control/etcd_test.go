@@ -30,7 +30,7 @@ func TestOnEtcd(t *testing.T) {
 	}
 	var sessions []*catalog.Session
 	for _, row := range brokers("x", "y", "z") {
-		s, err := w.cat.BrokersHandle().Register(t.Context(), row, time.Hour)
+		s, err := w.cat.Brokers().Register(t.Context(), row, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -161,7 +161,7 @@ func (t *term) move(ctx context.Context, r *roll, row catalog.ShardRow) (outcome
 // ask has a leader change its shard's members, and returns the row that says so. What
 // was planned a while ago is dropped when one of those concerned is gone.
 func (t *term) ask(ctx context.Context, leader catalog.BrokerRow, row catalog.ShardRow, members []meta.Member) (catalog.ShardRow, error) {
-	here, err := t.cat.BrokersHandle().List(ctx)
+	here, err := t.cat.Brokers().List(ctx)
 	if err != nil {
 		return row, err
 	}

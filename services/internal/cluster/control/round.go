@@ -123,7 +123,7 @@ func (r *round) next() (first meta.BrokerID, at time.Time) {
 
 // call reads the registrations and plans what follows from them.
 func (r *round) call(ctx context.Context) error {
-	here, err := r.cat.BrokersHandle().List(ctx)
+	here, err := r.cat.Brokers().List(ctx)
 	if err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func (w *world) start(row catalog.BrokerRow) *node {
 			w.t.Fatal(err)
 		}
 	}
-	s, err := w.cat.BrokersHandle().Register(w.t.Context(), row, lease)
+	s, err := w.cat.Brokers().Register(w.t.Context(), row, lease)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func (n *node) control(cat *catalog.Catalog) {
 // drain says whether the broker is about to go.
 func (n *node) drain(going bool) {
 	n.w.t.Helper()
-	if _, err := n.w.cat.BrokersHandle().Drain(n.w.t.Context(), n.row.ID, going); err != nil {
+	if _, err := n.w.cat.Brokers().Drain(n.w.t.Context(), n.row.ID, going); err != nil {
 		n.w.t.Fatal(err)
 	}
 }
@@ -144,7 +144,7 @@ func (n *node) drain(going bool) {
 // serve creates shards, placed and led as a broker does it at their first use.
 func (w *world) serve(shards, copies int) {
 	w.t.Helper()
-	brokers, err := w.cat.BrokersHandle().List(w.t.Context())
+	brokers, err := w.cat.Brokers().List(w.t.Context())
 	if err != nil {
 		w.t.Fatal(err)
 	}

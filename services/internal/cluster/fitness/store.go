@@ -34,7 +34,7 @@ type stored struct {
 
 // readVerdict takes a value that it cannot decode for an empty verdict, which the next one replaces.
 func readVerdict(ctx context.Context, c *catalog.Catalog) (Verdict, meta.Revision, error) {
-	value, revision, err := c.BrokersHandle().Fitness(ctx)
+	value, revision, err := c.Brokers().Fitness(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -131,7 +131,7 @@ func (r *running) propose(ctx context.Context, e Evidence) error {
 	if err != nil {
 		return err
 	}
-	return r.Catalog.BrokersHandle().SetFitness(ctx, value, revision)
+	return r.Catalog.Brokers().SetFitness(ctx, value, revision)
 }
 
 func (v Verdict) has(state State) bool {

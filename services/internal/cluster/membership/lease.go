@@ -20,7 +20,7 @@ const RenewInterval = time.Second
 // AwaitName waits until no running broker has the name, and returns [catalog.ErrNameInUse] if
 // one keeps it. Call it before an empty data directory is opened, which binds it to the name.
 func AwaitName(ctx context.Context, c *catalog.Catalog, name meta.BrokerID, lease time.Duration) error {
-	return c.BrokersHandle().AwaitName(ctx, name, meta.StorageID{}, cmp.Or(lease, run.DefaultLease))
+	return c.Brokers().AwaitName(ctx, name, meta.StorageID{}, cmp.Or(lease, run.DefaultLease))
 }
 
 // Self returns the row with which this broker registers.
@@ -44,7 +44,7 @@ func (r *Registry) register(ctx context.Context) (*catalog.Session, error) {
 		return nil, meta.Errorf(meta.ErrForeign, "the catalog now belongs to cluster %s, and this broker to cluster %s: check --catalog-endpoints; only if the cluster was restored, move %s aside and start the broker with an empty data directory",
 			cluster.ID, r.opts.Cluster, r.opts.Dir)
 	}
-	return r.opts.Catalog.BrokersHandle().Register(ctx, r.Self(), r.opts.Lease)
+	return r.opts.Catalog.Brokers().Register(ctx, r.Self(), r.opts.Lease)
 }
 
 // stayRegistered registers the broker again whenever its lease has expired. It returns an

@@ -91,7 +91,7 @@ func New(opts Options) *Registry {
 // in group. The context bounds only the call.
 func (r *Registry) Join(ctx context.Context, group *run.Group) error {
 	setting := catalog.ReplicaSetting{Boot: r.opts.Self.Boot, Replicas: r.opts.Replicas}
-	if err := r.opts.Catalog.BrokersHandle().NoteReplicaSetting(ctx, r.opts.Self.ID, setting); err != nil {
+	if err := r.opts.Catalog.Brokers().NoteReplicaSetting(ctx, r.opts.Self.ID, setting); err != nil {
 		return fmt.Errorf("registering the broker: %w", err)
 	}
 	var session *catalog.Session
@@ -185,7 +185,7 @@ func (r *Registry) Address(id meta.BrokerID) string {
 // later has finished first, since nothing would correct an old list before the next change.
 func (r *Registry) Refresh(ctx context.Context) error {
 	read := r.reads.Add(1)
-	rows, err := r.opts.Catalog.BrokersHandle().List(ctx)
+	rows, err := r.opts.Catalog.Brokers().List(ctx)
 	if err != nil {
 		return err
 	}

@@ -52,7 +52,7 @@ func TestASlowReadDoesNotReplaceANewerList(t *testing.T) {
 
 		row := catalog.BrokerRow{ID: "a", Addresses: []string{"a:1"}, Storage: meta.StorageID{1}, Boot: 1, Start: 1}
 		row.Features, row.Level = cat.Implements()
-		if _, err := cat.BrokersHandle().Register(t.Context(), row, time.Minute); err != nil {
+		if _, err := cat.Brokers().Register(t.Context(), row, time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		if err := r.Refresh(t.Context()); err != nil {

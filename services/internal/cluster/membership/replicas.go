@@ -32,7 +32,7 @@ func (r *Registry) readSettings(ctx context.Context, rows []catalog.BrokerRow) (
 	if r.knowsSettings(rows) {
 		return nil, nil
 	}
-	stored, err := r.opts.Catalog.BrokersHandle().ReplicaSettings(ctx)
+	stored, err := r.opts.Catalog.Brokers().ReplicaSettings(ctx)
 	if err != nil {
 		return nil, err
 	}

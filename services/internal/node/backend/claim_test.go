@@ -79,7 +79,7 @@ func registerBroker(t *testing.T, c *catalog.Catalog) {
 	t.Helper()
 	row := catalog.BrokerRow{ID: "a", Storage: meta.StorageID{1}, Boot: 1, Start: 1}
 	row.Features, row.Level = c.Implements()
-	s, err := c.BrokersHandle().Register(t.Context(), row, time.Minute)
+	s, err := c.Brokers().Register(t.Context(), row, time.Minute)
 	if err == nil {
 		err = s.End(t.Context())
 	}

@@ -357,7 +357,7 @@ func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 		before := objects()
 		n, _ := restored(t, fromBucketOf(t, old))
 		n.Delete(purged)
-		if err := n.Catalog.PurgesHandle().MakeWhole(t.Context(), purged.Stream); err != nil {
+		if err := n.Catalog.Purges().MakeWhole(t.Context(), purged.Stream); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(15 * time.Minute)

@@ -203,7 +203,7 @@ func (w *Writer) countReplicas(ctx context.Context) error {
 	if w.counted {
 		return nil
 	}
-	running, err := w.opts.Catalog.BrokersHandle().List(ctx)
+	running, err := w.opts.Catalog.Brokers().List(ctx)
 	if err != nil {
 		return err
 	}

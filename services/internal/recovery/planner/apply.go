@@ -31,7 +31,7 @@ func (p *Plan) Import(ctx context.Context, cat *catalog.Catalog) error {
 	} else if rewound == 0 || p.Journal.Generation < p.served { // Nothing says how the last cluster began.
 		rewound = p.served
 	}
-	return errors.Join(cat.PurgesHandle().Import(ctx, p.Deleted, p.Purged), cat.Restore().NoteRewoundBy(ctx, rewound))
+	return errors.Join(cat.Purges().Import(ctx, p.Deleted, p.Purged), cat.Restore().NoteRewoundBy(ctx, rewound))
 }
 
 func (p *Plan) importStreams(ctx context.Context, cat *catalog.Catalog, streams []*Stream) error {

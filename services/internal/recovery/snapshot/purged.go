@@ -15,7 +15,7 @@ var errPurged = errors.New("a purge is permanent, and also applies to snapshots"
 // Its records may still be readable, because the bucket is cleaned in the background.
 func (s *Service) refusePurged(ctx context.Context, source catalog.StreamShards) error {
 	stream := source.Stream
-	open, purged, err := s.opts.Catalog.PurgesHandle().State(ctx, stream.Name, stream.Incarnation)
+	open, purged, err := s.opts.Catalog.Purges().State(ctx, stream.Name, stream.Incarnation)
 	if err == nil && !purged {
 		var through meta.Incarnation
 		through, err = s.opts.Catalog.PurgedNames().Through(ctx, stream.Name)

@@ -146,7 +146,7 @@ func (s *Service) undelete(ctx context.Context, job *copyJob, u Undelete, source
 // purgeIfDeleted is for a copy that may have been deleted and purged before its last object was written.
 func (s *Service) purgeIfDeleted(ctx context.Context, target catalog.StreamRow) {
 	if _, err := s.opts.Catalog.Shard(ctx, target.Shard(0)); errors.Is(err, meta.ErrNotFound) {
-		_ = s.opts.Catalog.PurgesHandle().Again(ctx, []meta.Tombstone{{Stream: target.Name, Through: target.Incarnation}})
+		_ = s.opts.Catalog.Purges().Again(ctx, []meta.Tombstone{{Stream: target.Name, Through: target.Incarnation}})
 		s.opts.Host.CleanSoon()
 	}
 }

@@ -143,7 +143,7 @@ func (p *purger) readOpen(ctx context.Context) (rows []catalog.PurgeRow, brokers
 		return nil, brokers, 0, err
 	}
 	unbegun := 0
-	for page, err := range p.opts.Catalog.PurgesHandle().Pages(ctx, "") {
+	for page, err := range p.opts.Catalog.Purges().Pages(ctx, "") {
 		if err == nil && len(rows) == 0 {
 			brokers, err = readRoster(ctx, p.opts)
 		}
@@ -164,7 +164,7 @@ func (p *purger) watch(ctx context.Context, from chan meta.Revision) {
 	for {
 		select {
 		case at := <-from:
-			p.opts.Catalog.PurgesHandle().Watch(ctx, at, func() { job.Notify(p.wake) })
+			p.opts.Catalog.Purges().Watch(ctx, at, func() { job.Notify(p.wake) })
 		case <-ctx.Done():
 			return
 		}
@@ -208,7 +208,7 @@ func (p *purger) purge(ctx context.Context, row catalog.PurgeRow, batched bool) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	if err := p.opts.Catalog.PurgesHandle().Finish(ctx, row); err != nil {
+	if err := p.opts.Catalog.Purges().Finish(ctx, row); err != nil {
 		return nil, err
 	}
 	p.report.purges.Inc()

@@ -105,7 +105,7 @@ func (p *purger) finishEmpty(ctx context.Context, rows []catalog.PurgeRow) (map[
 		preparing.Go(func() error { return p.prepare(ctx, row, i == 0 || row.Whole) })
 	}
 	if err = preparing.Wait(); err == nil {
-		err = p.opts.Catalog.PurgesHandle().FinishAll(ctx, rows)
+		err = p.opts.Catalog.Purges().FinishAll(ctx, rows)
 	}
 	if err != nil {
 		return nil, err

@@ -60,7 +60,7 @@ func (p *purger) checkRound(ctx context.Context, schedules []checkSchedule) (lef
 			ending = schedules[i].revision
 		}
 	}
-	for page, err := range p.opts.Catalog.PurgesHandle().CheckPages(ctx) {
+	for page, err := range p.opts.Catalog.Purges().CheckPages(ctx) {
 		if err != nil {
 			return slices.DeleteFunc(schedules, func(s checkSchedule) bool { return s.revision < ending }), err
 		}
@@ -99,10 +99,10 @@ func (p *purger) check(ctx context.Context, rows []catalog.PurgeRow, ending meta
 	var ended []catalog.PurgeRow
 	for i := 0; i < len(rows) && err == nil; i++ {
 		if used[idOf(rows[i]).tombstone()] {
-			err = p.opts.Catalog.PurgesHandle().Reopen(ctx, rows[i])
+			err = p.opts.Catalog.Purges().Reopen(ctx, rows[i])
 		} else if rows[i].Revision <= ending {
 			ended = append(ended, rows[i])
 		}
 	}
-	return cmp.Or(err, p.opts.Catalog.PurgesHandle().EndChecks(ctx, ended))
+	return cmp.Or(err, p.opts.Catalog.Purges().EndChecks(ctx, ended))
 }

@@ -19,7 +19,7 @@ type roster struct {
 }
 
 func readRoster(ctx context.Context, o Options) (roster, error) {
-	rows, err := o.Catalog.BrokersHandle().List(ctx)
+	rows, err := o.Catalog.Brokers().List(ctx)
 	others := slices.DeleteFunc(rows, func(row catalog.BrokerRow) bool { return row.ID == o.Broker })
 	return roster{self: o.Broker, boot: o.Boot, others: others}, err
 }

@@ -99,7 +99,7 @@ func (s *Service) purgeIfDeleted(ctx context.Context, stream catalog.StreamRow) 
 	defer cancel()
 	if _, err := s.opts.Catalog.Shard(ctx, stream.Shard(0)); errors.Is(err, meta.ErrNotFound) {
 		// After a failure, the repeated listings of the first purge remain.
-		_ = s.opts.Catalog.PurgesHandle().Again(ctx, []meta.Tombstone{{Stream: stream.Name, Through: stream.Incarnation}})
+		_ = s.opts.Catalog.Purges().Again(ctx, []meta.Tombstone{{Stream: stream.Name, Through: stream.Incarnation}})
 	}
 }
 

@@ -102,7 +102,7 @@ func TestPurgeOverridesASnapshotForGood(t *testing.T) {
 			w.Errorf("the record after the snapshot is still in %v", w.holding(b.record(3)))
 		}
 
-		w.must(w.catalog.PurgesHandle().MakeWhole(w.Context(), b.id.Stream))
+		w.must(w.catalog.Purges().MakeWhole(w.Context(), b.id.Stream))
 		time.Sleep(2 * time.Minute)
 		w.wantErased(b)
 		w.upload(duplicate, w.slice(a))

@@ -80,7 +80,7 @@ func (s Salvage) awaitReplacements(ctx context.Context) error {
 
 func (s Salvage) checkReplacements(ctx context.Context) error {
 	self := s.Log.Broker
-	brokers, err := s.Catalog.BrokersHandle().List(ctx)
+	brokers, err := s.Catalog.Brokers().List(ctx)
 	if err != nil {
 		return err
 	}

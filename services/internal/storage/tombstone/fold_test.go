@@ -174,7 +174,7 @@ func TestRowsThatStay(t *testing.T) {
 	inWorld(t, func(w *world) {
 		ctx, some := w.Context(), w.delete(20, time.Now())
 		w.delete(1, time.Now().Add(100*quietPeriod))
-		w.must(w.cat.PurgesHandle().Again(ctx, some[1:2]))
+		w.must(w.cat.Purges().Again(ctx, some[1:2]))
 		w.must(w.cat.PackPurges().Note(ctx, catalog.Purge{Stream: some[9].Stream, Incarnation: 1}))
 		w.must(w.cat.LeftOutStreams().Add(ctx, []catalog.LeftOut{{Name: some[0].Stream, Incarnation: 1}}))
 		w.days(3)

@@ -10,7 +10,7 @@ import (
 func TestRowsThatStayAreReadInFewerFolds(t *testing.T) {
 	inWorld(t, func(w *world) {
 		const kept = 30_000 // They add a minute to the period.
-		w.must(w.cat.PurgesHandle().Import(w.Context(), w.delete(kept, time.Now()), nil))
+		w.must(w.cat.Purges().Import(w.Context(), w.delete(kept, time.Now()), nil))
 		w.days(2)
 		folds, last := 0, meta.Micros(0)
 		for range 2 * 21 {

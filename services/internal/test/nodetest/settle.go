@@ -129,7 +129,7 @@ func (c *Cluster) busy() string {
 	if first < 0 {
 		return ""
 	}
-	rows, err := c.Nodes[first].Catalog.BrokersHandle().List(context.Background())
+	rows, err := c.Nodes[first].Catalog.Brokers().List(context.Background())
 	if err != nil {
 		return err.Error()
 	}

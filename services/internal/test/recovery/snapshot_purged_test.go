@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -55,7 +56,7 @@ func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
 					time.Sleep(wait)
 					refused("after another " + wait.String())
 				}
-				if checks, err := n.Catalog.PurgeChecks(t.Context()); err != nil || len(checks) > 0 {
+				if checks, err := catalogtest.PurgeChecks(t.Context(), n.Catalog); err != nil || len(checks) > 0 {
 					t.Errorf("checks = %v, %v; want the last undelete to have found none", checks, err)
 				}
 			})
@@ -99,13 +100,13 @@ func TestAPurgeLeavesACopyThatHasTakenRecords(t *testing.T) {
 		c.Delete(id)
 
 		// An undelete was interrupted after it had opened the first of two shards.
-		target, _, err := n.Catalog.Create(ctx, catalog.CreateStream{Name: u.As, Shards: 2, Request: u.Request, Filling: true})
+		target, _, err := n.Catalog.Streams().Create(ctx, catalog.CreateStream{Name: u.As, Shards: 2, Request: u.Request, Filling: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		first, err := n.Catalog.Shard(ctx, target.Shard(0))
 		if err == nil {
-			_, err = n.Catalog.Filled(ctx, first, 0, 0, catalog.Base{})
+			_, err = n.Catalog.Shards().Filled(ctx, first, 0, 0, catalog.Base{})
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -73,7 +73,7 @@ func (c oldCluster) register(id meta.BrokerID, level uint16, lease time.Duration
 	features := catalog.KnownFeatures()
 	maps.DeleteFunc(features, func(_ string, needed uint16) bool { return needed > level })
 	row := catalog.BrokerRow{ID: id, Storage: meta.StorageID{id[0]}, Boot: 1, Start: 1, Level: level, Features: slices.Sorted(maps.Keys(features))}
-	return c.catalog().BrokersHandle().Register(c.Context(), row, lease)
+	return c.catalog().Brokers().Register(c.Context(), row, lease)
 }
 
 // startAll starts all brokers at once. The function that it returns waits until they serve.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -16,7 +17,7 @@ import (
 func TestNameOfARunningBrokerIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := nodetest.StartNode(t, nodetest.Options{})
-		before, err := first.Catalog.Brokers(t.Context())
+		before, err := first.Catalog.Brokers().List(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,7 +26,7 @@ func TestNameOfARunningBrokerIsRefused(t *testing.T) {
 		if err := second.TryStart(); !errors.Is(err, catalog.ErrNameInUse) {
 			t.Fatalf("start under a running broker's name: got %v, want ErrNameInUse", err)
 		}
-		if after, err := first.Catalog.Brokers(t.Context()); err != nil || len(after) != 1 || after[0].Revision != before[0].Revision {
+		if after, err := first.Catalog.Brokers().List(t.Context()); err != nil || len(after) != 1 || after[0].Revision != before[0].Revision {
 			t.Errorf("registrations = %+v, %v, want %+v", after, err, before)
 		}
 
@@ -45,20 +46,20 @@ func TestBrokerDoesNotRegisterInAnotherClustersCatalog(t *testing.T) {
 			t.Fatal(err)
 		}
 		// One transaction replaces the content, because the broker would write into an empty catalog.
-		ops := map[string]catalog.Op{}
-		for _, kv := range []catalog.KV{n.Cluster().KV, other} {
-			page, err := kv.Range(t.Context(), catalog.RangeRequest{})
+		ops := map[string]kvstore.Op{}
+		for _, kv := range []kvstore.KV{n.Cluster().KV, other} {
+			page, err := kv.Range(t.Context(), kvstore.RangeRequest{})
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, row := range page.Items {
-				ops[row.Key] = catalog.Op{Key: row.Key, Delete: true}
+				ops[row.Key] = kvstore.Op{Key: row.Key, Delete: true}
 				if kv == other {
-					ops[row.Key] = catalog.Op{Key: row.Key, Value: row.Value}
+					ops[row.Key] = kvstore.Op{Key: row.Key, Value: row.Value}
 				}
 			}
 		}
-		if _, err := n.Cluster().KV.Commit(t.Context(), catalog.Transaction{Then: slices.Collect(maps.Values(ops))}); err != nil {
+		if _, err := n.Cluster().KV.Commit(t.Context(), kvstore.Transaction{Then: slices.Collect(maps.Values(ops))}); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.Wait(); !errors.Is(err, meta.ErrForeign) {

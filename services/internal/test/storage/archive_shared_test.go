@@ -218,7 +218,7 @@ func TestChangedSettingsReachTheSlicesOfAllStreams(t *testing.T) {
 		changed := catalog.StreamConfig{SegmentAge: 65 * time.Second}
 		for _, id := range ids {
 			n.Append(id, "0")
-			if _, err := n.Catalog.UpdateStream(t.Context(), id.Stream, changed, 0); err != nil {
+			if _, err := n.Catalog.Streams().Update(t.Context(), id.Stream, changed, 0); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/catalogtest"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -18,7 +18,7 @@ import (
 
 func wantPurges(t *testing.T, n *nodetest.Node, want int) {
 	t.Helper()
-	if open, err := n.Catalog.Purges(t.Context(), catalog.Purge{}, 0); err != nil || len(open) != want {
+	if open, err := catalogtest.OpenPurges(t.Context(), n.Catalog); err != nil || len(open) != want {
 		t.Errorf("%d open purges, %v, want %d", len(open), err, want)
 	}
 }
@@ -43,7 +43,7 @@ func TestN5_PurgeOutlastsAnIncompleteListing(t *testing.T) {
 				wantKeys(t, n, "streams/", 0)
 				wantKeys(t, n, "manifests/", 0)
 				wantPurges(t, n, 0)
-				if checks, err := n.Catalog.PurgeChecks(t.Context()); err != nil || len(checks) > 0 {
+				if checks, err := catalogtest.PurgeChecks(t.Context(), n.Catalog); err != nil || len(checks) > 0 {
 					t.Errorf("checks in the catalog = %+v, %v, want none", checks, err)
 				}
 			})

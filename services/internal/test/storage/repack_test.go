@@ -104,7 +104,7 @@ func TestTheNextControllerContinuesTheCompaction(t *testing.T) {
 				t.Fatalf("%d packs wait for the index (%v) and the roots are %v; want none and one root", waiting, err, roots)
 			}
 			brokertest.Want(t, c.Nodes.Read(id, 0), values...)
-			controller, err := n.Catalog.Controller(t.Context())
+			controller, err := n.Catalog.Elections().Controller(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -183,7 +183,7 @@ func TestScansOfShardsInPacksShareTheirListings(t *testing.T) {
 		})
 		n.Start()
 		time.Sleep(time.Minute)
-		if err := n.Catalog.RestartAudit(t.Context()); err != nil {
+		if err := n.Catalog.Garbage().RestartAudit(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -191,7 +191,7 @@ func TestScansOfShardsInPacksShareTheirListings(t *testing.T) {
 			t.Errorf("a restart and an audit sent %d requests for shards in packs and %d listings for the one with a segment; want 0 and some",
 				ownRequests.Load(), largeListings.Load())
 		}
-		if notes, err := n.Catalog.GarbageNotes(t.Context()); err != nil || len(notes) > 0 {
+		if notes, err := n.Catalog.Garbage().Notes(t.Context()); err != nil || len(notes) > 0 {
 			t.Errorf("notes after the audit = %v, %v; want none", notes, err)
 		}
 	})
