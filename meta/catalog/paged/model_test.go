@@ -71,6 +71,12 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 	}
 	defer func() { _ = m.Close() }()
 	defer func() { _ = m.plain.Close() }()
+	first := kvstore.Transaction{Then: []kvstore.Op{{Key: "first"}}} // It makes revision 2, the oldest that the model reads.
+	for _, kv := range []kvstore.KV{m.Store, m.plain} {
+		if _, err := kv.Commit(t.Context(), first); err != nil {
+			t.Fatal(err)
+		}
+	}
 	pageBytes := []int{30, 60, 200}[seed%3]
 	for range 2 {
 		store := paged.New(m, testFolders())
