@@ -39,7 +39,6 @@ const (
 	checkpointMagic   = 'v' | 'C'<<8 | 'K'<<16 | 'P'<<24
 	checkpointVersion = 1
 	checkpointHead    = 24
-	checkpointTail    = 4 + 8 + 4
 	extentSize        = 8 + 4 + 4*8
 	maxSection        = 1 << 30
 	checkpointBuffer  = 256 << 10

@@ -151,12 +151,3 @@ func parseFrom(flag, s string) (sdk.ReadOption, error) {
 		return sdk.FromTime(p.Time), nil
 	}
 }
-
-// parseTime parses a time. A time without a zone is local.
-func parseTime(s string) (time.Time, error) {
-	t, err := unit.ParseTime(s, time.Now())
-	if err != nil {
-		return t, &run.UsageError{Err: err}
-	}
-	return t, nil
-}

@@ -18,7 +18,6 @@ type (
 	QueueCall       = queue.Call
 	QueueReply      = queue.Reply[any]
 	QueueRequest    = queue.Request
-	QueueRefusal    = queue.Refusal
 	QueueName       = queue.Ref
 	QueueSearch     = queue.Search
 	QueueSettlement = queue.Settlement

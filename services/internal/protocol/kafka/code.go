@@ -47,10 +47,8 @@ const (
 	CodeInvalidReplicaAssignment           int16 = 39
 	CodeInvalidConfig                      int16 = 40
 	CodeInvalidRequest                     int16 = 42
-	CodeUnsupportedForMessageFormat        int16 = 43
 	CodePolicyViolation                    int16 = 44
 	CodeOutOfOrderSequenceNumber           int16 = 45
-	CodeDuplicateSequenceNumber            int16 = 46
 	CodeInvalidProducerEpoch               int16 = 47
 	CodeInvalidTxnState                    int16 = 48
 	CodeInvalidProducerIDMapping           int16 = 49
@@ -60,7 +58,6 @@ const (
 	CodeOperationNotAttempted              int16 = 55
 	CodeKafkaStorageError                  int16 = 56
 	CodeSASLAuthenticationFailed           int16 = 58
-	CodeUnknownProducerID                  int16 = 59
 	CodeNonEmptyGroup                      int16 = 68
 	CodeGroupIDNotFound                    int16 = 69
 	CodeFetchSessionIDNotFound             int16 = 70
