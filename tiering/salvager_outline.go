@@ -14,10 +14,6 @@ import (
 type History struct {
 	// Through is the last mark. The objects of its lineage count as far as it.
 	Through ManifestID
-	// Origin is the mark that this lineage continues, if that is known.
-	//
-	// Deprecated: Use [Salvager.Follow].
-	Origin ManifestID
 	// Fresh says that it continues nothing from the lineages before this one.
 	Fresh meta.Lineage
 }
@@ -153,9 +149,6 @@ func (h History) before(t meta.Timeline, lineage meta.Lineage, objects []objectK
 	}
 	if f := t.Continued(lineage); f.Mark != 0 && f.Lineage >= earlier.Lineage {
 		return ManifestID{f.Lineage, f.Mark}
-	}
-	if !h.Origin.IsZero() && h.Origin.Lineage < lineage && h.Origin.Lineage >= earlier.Lineage {
-		return h.Origin
 	}
 	return earlier
 }

@@ -46,10 +46,9 @@ type SweepRequest struct {
 	After   string // where an earlier sweep ended: its SweepResult.After
 }
 
-// SweepResult says what a sweep did.
+// SweepResult counts what [Store.FindGarbage] or [Store.SweepIncarnation] has met.
 type SweepResult struct {
 	Listed, Deleted, Failed int
-	Pinned, Waiting         int // garbage kept for a reader, and for the grace
 	Kept                    int // garbage found that a snapshot keeps, perhaps more than once
 	OtherLineages           int // unnamed objects of another lineage, left alone
 	Unknown                 int // keys that belong to nothing known, left alone
@@ -58,7 +57,7 @@ type SweepResult struct {
 	After string
 }
 
-// seenFor returns how long ago a sweep of this store first found an object to be garbage.
+// seenFor returns how long ago this store first found an object to be garbage.
 func (s *Store) seenFor(key string) time.Duration {
 	now := s.opt.Now()
 	s.mu.Lock()
