@@ -398,9 +398,9 @@ func TestT11_ColdReadAsksTwice(t *testing.T) {
 		for i := range 5 {
 			n.Archive(id, fmt.Sprint(i))
 		}
-		lost(n, id)                                                // no disk, no leader, no cache
-		synctest.Wait()                                            // what the node asks the bucket at its start is not counted
-		if _, err := n.Store.Slices(t.Context(), id); err != nil { // A process lists the roots once.
+		lost(n, id)                                                            // no disk, no leader, no cache
+		synctest.Wait()                                                        // what the node asks the bucket at its start is not counted
+		if _, err := n.Store.PackIndex().Slices(t.Context(), id); err != nil { // A process lists the roots once.
 			t.Fatal(err)
 		}
 		n.Faults.ResetCounts()

@@ -91,7 +91,7 @@ func TestALostClaimEndsArchiving(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	if _, err := other.Claim(c.Context(), tiering.ClaimOptions{Level: 1, Takeover: true}); err != nil {
+	if _, err := other.Ownership().Claim(c.Context(), tiering.ClaimOptions{Level: 1, Takeover: true}); err != nil {
 		t.Fatal(err)
 	}
 	n.Append(id, "a")

@@ -198,7 +198,7 @@ func restoredInFirstLineage(t *testing.T, b bucket.Bucket, o nodetest.Options) *
 	store, err := tiering.New(tiering.Options{Bucket: b, Cluster: cluster.ID})
 	c.Must(err)
 	defer func() { _ = store.Close() }()
-	claimed, err := store.Claim(ctx, tiering.ClaimOptions{Level: 1, Takeover: true})
+	claimed, err := store.Ownership().Claim(ctx, tiering.ClaimOptions{Level: 1, Takeover: true})
 	c.Must(err)
 	time.Sleep(claimed.Wait)
 	cluster.Generation = claimed.Generation

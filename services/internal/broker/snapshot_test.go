@@ -193,12 +193,12 @@ func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 // readable reads all that a snapshot has.
 func readable(t *testing.T, n *nodetest.Node, id meta.SnapshotID) {
 	t.Helper()
-	snap, err := n.Store.LoadSnapshot(t.Context(), id)
+	snap, err := n.Store.Snapshots().Load(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range snap.Parts {
-		b, err := n.Store.Part(t.Context(), snap, i)
+		b, err := n.Store.Snapshots().Part(t.Context(), snap, i)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -332,7 +332,7 @@ func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Minute)
-		snap, err := n.Store.LoadSnapshot(t.Context(), row.ID)
+		snap, err := n.Store.Snapshots().Load(t.Context(), row.ID)
 		if err != nil || len(snap.Missing) != 1 {
 			t.Fatalf("%+v, %v", snap, err)
 		}
@@ -402,13 +402,13 @@ func TestSnapshotOfManyNamespaces(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		snap, err := n.Store.LoadSnapshot(t.Context(), take(t, n).ID)
+		snap, err := n.Store.Snapshots().Load(t.Context(), take(t, n).ID)
 		if err != nil {
 			t.Fatal(err)
 		}
 		found := 0
 		for i := range snap.Parts {
-			b, err := n.Store.Part(t.Context(), snap, i)
+			b, err := n.Store.Snapshots().Part(t.Context(), snap, i)
 			if err != nil {
 				t.Fatal(err)
 			}

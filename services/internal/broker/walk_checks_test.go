@@ -229,7 +229,7 @@ func (w *walk) purged() {
 			}
 		}
 		end := m.NextOffset
-		entries, err := w.n.Store.Slices(ctx, m.Shard) // Slices may follow the manifest.
+		entries, err := w.n.Store.PackIndex().Slices(ctx, m.Shard) // Slices may follow the manifest.
 		if err != nil {
 			w.t.Errorf("the slices of %s: %v", m.Shard, err)
 		}
