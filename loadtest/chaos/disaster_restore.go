@@ -46,8 +46,9 @@ func ends(out string) (map[check.Log]uint64, error) {
 // restoreWrites matches claims and their notes, the journal, roots, and the packs and index parts of a first root.
 // A shard also gets a new manifest if the restore aborts a transaction in it, or sets a group back. That includes
 // the queue's dead letters, whose position is stored again when the redriven letter is trimmed.
+// The table is woken at once to plan its compaction, and may archive before a slow client has read.
 var restoreWrites = regexp.MustCompile(`^(claims/|owners/|journal/|tombstones/~files/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-|` +
-	`manifests/(` + bankNamespace + `|varve~internal/of~[^/]*~dead~[^/]*)/)`)
+	`manifests/(` + bankNamespace + `|` + restoredTable + `|varve~internal/of~[^/]*~dead~[^/]*)/)`)
 
 // restore makes a cluster of what the bucket holds, and checks what that asked of the object store.
 func (d *disaster) restore(ctx context.Context, c *Cluster, more ...string) (*restoreResult, error) {
@@ -107,7 +108,10 @@ func (d *disaster) quiet(f *front.Front, begin, asked, read time.Time) {
 	}
 	for _, r := range front.Only(f.Between(begin, asked), "GET", "streams/") {
 		// To count the records of a compacted segment, the restore reads its index.
-		if !strings.HasPrefix(r.Key, "streams/"+restoredTable+"/") {
+		isTable := strings.HasPrefix(r.Key, "streams/"+restoredTable+"/")
+		// The restore reads the coordinator's log to name the transactions that may be restored only in part.
+		isCoordinator := strings.HasPrefix(r.Key, "streams/varve~internal/transactions/")
+		if !isTable && !isCoordinator {
 			wrong = append(wrong, fmt.Errorf("GET %s", r.Key))
 		}
 	}
