@@ -21,6 +21,8 @@ type (
 	QueueName       = queue.Ref
 	QueueSearch     = queue.Search
 	QueueSettlement = queue.Settlement
+	QueueReceipt    = queue.Receipt
+	QueueRefusal    = queue.Refusal
 	QueueResolution = queue.Resolution
 	QueuePush       = entry.QueuePush
 	QueueKeyLocks   = entry.KeyLocks
