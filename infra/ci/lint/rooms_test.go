@@ -102,7 +102,7 @@ var rooms = []room{
 	{path: "services/internal/feature/queue", may: []string{"services/internal/base/limit/budget", "services/internal/base/limit/share", "meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/base/ttlcache"}, tests: belowBroker},
 	{path: "services/internal/feature/push", may: []string{"meta", "sdk/batch", "services/internal/feature/queue", "services/internal/base/ttlcache"}},
 	{path: "services/internal/feature/feed", may: []string{"meta", "meta/catalog", "meta/entry", "sdk/batch", "services/internal/feature/queue", "services/internal/replica", "services/internal/base/run", "services/internal/storage/reader"}, tests: belowBroker},
-	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/recovery/outdated", "services/internal/feature/feed", "services/internal/storage/tombstone", "services/internal/feature/transaction", "services/internal/recovery/scrub", "services/internal/storage/expiry", "services/internal/feature/queue", "services/internal/storage/archive", "services/internal/storage/repack", "services/internal/base/limit/credit", "services/internal/storage/gc", "services/internal/storage/repair", "services/internal/base/ttlcache", "services/internal/storage/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/cluster/control"})},
+	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/recovery/outdated", "services/internal/feature/feed", "services/internal/storage/tombstone", "services/internal/feature/transaction", "services/internal/recovery/scrub", "services/internal/storage/expiry", "services/internal/feature/queue", "services/internal/storage/archive", "services/internal/storage/repack", "services/internal/base/limit/credit", "services/internal/storage/gc", "services/internal/storage/repair", "services/internal/base/ttlcache", "services/internal/storage/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/node/restore", "services/internal/cluster/control"})},
 	{path: "services/internal/cluster/control", may: lower, tests: fakes},
 
 	{path: "services/internal/base/problem"},
@@ -147,6 +147,7 @@ var rooms = []room{
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/snapshot", "services/internal/storage/repair", "services/internal/recovery/owner", "services/internal/recovery/outdated", "services/internal/feature/push", "services/internal/feature/feed", "services/internal/base/limit/quota", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/security/clientcert", "services/internal/protocol/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/node/backend", "services/internal/broker", "services/internal/cluster/control", "services/internal/protocol/connect", "services/internal/api/health", "services/internal/protocol/kafka", "services/internal/protocol/http", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk", "services/internal/cluster/peerpb"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/test/nodetest", may: []string{"..."}},
+	{path: "services/internal/test/brokertest", may: []string{"..."}},
 	{path: "services/internal/test", tests: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/bench", tests: []string{"..."}},
@@ -212,7 +213,7 @@ var tools = []string{"meta/catalog/catalogtest", "infra/testkit/middlebox", "inf
 var catalogTypes = []string{"meta/kvstore", "meta/catalog/paged"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
-var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/store/minio", "services/internal/node", "services/internal/test/nodetest"}
+var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/store/minio", "services/internal/node", "services/internal/test/nodetest", "services/internal/test/brokertest"}
 
 // belowBroker is what tests may import that run a component without a broker.
 var belowBroker = slices.Concat(lower, []string{"meta/memkv", "tiering/bucket/..."})
