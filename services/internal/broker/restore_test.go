@@ -166,7 +166,7 @@ func TestT10_InheritedObjects(t *testing.T) {
 func TestRetentionGoesOnAfterARestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := nodetest.StartNode(t, nodetest.Options{})
-		age := nodetest.Sized(24*time.Hour, 3*time.Hour)
+		age := 3 * time.Hour
 		id := old.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: age})
 		old.Archive(id, "a")
 		old.Kill()

@@ -17,7 +17,7 @@ import (
 // and their objects with them.
 func TestT4_Retention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		age := nodetest.Sized(24*time.Hour, 2*time.Hour)
+		age := 2 * time.Hour
 		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, fmt.Sprint("--hibernate-after=", age/8)}})
 		n := c.Nodes[0]
 		id := n.CreateWith("logs/app", catalog.StreamConfig{SegmentAge: time.Second, RetentionRecords: 5, RetentionAge: age})
@@ -44,7 +44,7 @@ func TestT4_Retention(t *testing.T) {
 		}
 		brokertest.Await(t, age+age/8, "the segments to expire", func() bool { return segments("app") == 0 })
 		if segments("app") != 0 || segments("all") != 5 {
-			t.Errorf("a day later %d and %d segments are in the bucket", segments("app"), segments("all"))
+			t.Errorf("after the retention age, %d and %d segments are in the bucket", segments("app"), segments("all"))
 		}
 		if got := n.Read(all, 0); len(got) != 12 {
 			t.Errorf("%q", got)
