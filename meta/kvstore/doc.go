@@ -10,4 +10,6 @@
 //   - A store that is replaced by an older copy counts the same revisions again, for other writes. A revision alone
 //     therefore does not prove that a key is as it was read; see [Unchanged].
 //   - Only [meta.ErrUnknown] leaves open whether a transaction was applied.
+//
+// Applications do not need this package; they use package sdk.
 package kvstore

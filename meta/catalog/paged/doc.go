@@ -24,4 +24,6 @@
 //
 // No lock is held during a request to the store beneath. Each watch of a paged folder has a goroutine, for which its
 // Close waits.
+//
+// Applications do not need this package; they use package sdk.
 package paged
