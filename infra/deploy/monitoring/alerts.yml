@@ -239,7 +239,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The background job {{ $labels.name }} is stalled on broker {{ $labels.instance }}.
-          description: Each job is described in https://github.com/varve-io/varve/blob/main/infra/docs/jobs.md
+          description: Each job is described in https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#background-jobs
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvejobstalled
       - alert: VarveRebalancingStalled
         expr: |-

@@ -1047,7 +1047,7 @@ tests:
           - exp_labels: {severity: warning, job: varve, instance: b2, name: archive}
             exp_annotations:
               summary: The background job archive is stalled on broker b2.
-              description: Each job is described in https://github.com/varve-io/varve/blob/main/infra/docs/jobs.md
+              description: Each job is described in https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#background-jobs
               runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvejobstalled
   - name: VarveJobStalled does not fire if the job succeeds within minutes
     interval: 1m

@@ -4,7 +4,7 @@ package job
 // work under one name.
 type Name string
 
-// The background jobs of a broker. infra/docs/jobs.md describes each.
+// The background jobs of a broker. infra/docs/runbook.md describes each.
 const (
 	Archive         Name = "archive"
 	ArchiveSchedule Name = "archive-schedule"

@@ -8,6 +8,13 @@
 // readiness and metrics all use the stored one. Another broker stores it if the controller itself is
 // demoted. A [Monitor] does this for one broker.
 //
+// # Probes
+//
+//   - The network is probed every second, on a new connection to every other broker.
+//   - The catalog is probed every second, by the renewal of the lease and a read.
+//   - The disk is probed by writing and syncing 4 KiB in the folders of the log and the catalog.
+//   - The bucket is probed by writing, reading and deleting 1 MiB.
+//
 // # Invariants
 //
 //   - A broker is demoted only if another has recently succeeded at the same probe. A fault that all

@@ -107,7 +107,7 @@ func TestOnlyJobsThatCannotWorkAreStalled(t *testing.T) {
 }
 
 func TestTheManualDescribesEveryJob(t *testing.T) {
-	page, err := os.ReadFile("../../../../infra/docs/jobs.md")
+	page, err := os.ReadFile("../../../../infra/docs/runbook.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestTheManualDescribesEveryJob(t *testing.T) {
 		for _, n := range c.Running() {
 			for _, s := range n.Node.Jobs.Statuses() {
 				if !strings.Contains(string(page), fmt.Sprintf("| `%s` |", s.Name)) {
-					t.Errorf("jobs.md has no row for the job %s", s.Name)
+					t.Errorf("runbook.md has no row for the job %s", s.Name)
 				}
 			}
 		}
