@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // fill writes JSON records of about 1 KiB to a range of partitions, with lz4 in batches of 16 KiB as Java's producer makes them.
@@ -54,7 +57,7 @@ func timed(work func()) float64 {
 }
 
 // migrate-rate and migrate-bytes: 1.5 GiB of records in 12 partitions go to one broker. The time of the command includes its
-// start and the promotion. That of MirrorMaker, with the manual's file, begins when its first record has arrived.
+// start and the promotion. That of MirrorMaker begins when its first record has arrived.
 func BenchmarkMigration(b *testing.B) {
 	kafka := newApacheKafka(b)
 	m := newMigration(b, kafka, startCluster(b, 1, nil))
@@ -93,6 +96,37 @@ func BenchmarkMigration(b *testing.B) {
 		b.ReportMetric(float64(total)/own/(float64(total-first)/other), "figure")
 		b.ReportMetric(float64(usage.GetStoredBytes())/float64(original), "bytes")
 	}
+}
+
+// startMirrorMaker runs MirrorMaker 2 with the settings that a move needs: the topics keep their names, the records
+// stay compressed, and the positions of groups are copied.
+func startMirrorMaker(t testing.TB, from, to string) *server.Process {
+	lines := []string{
+		"clusters=old,new",
+		"old.bootstrap.servers=" + from,
+		"new.bootstrap.servers=" + to,
+		"old->new.enabled=true",
+		"old.consumer.isolation.level=read_committed",
+		"new.producer.compression.type=gzip",
+		"new.producer.batch.size=262144",
+		"new.producer.linger.ms=100",
+		"new.producer.max.request.size=16777216",
+		"replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
+		"offset-syncs.topic.location=target",
+		"emit.heartbeats.enabled=false",
+		"sync.topic.acls.enabled=false",
+		"sync.group.offsets.enabled=true",
+		"sync.group.offsets.interval.seconds=1",
+		"emit.checkpoints.interval.seconds=1",
+		"refresh.groups.interval.seconds=5",
+		"offset.lag.max=0",
+		"plugin.discovery=service_load",
+	}
+	for _, topic := range []string{"", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage."} {
+		lines = append(lines, topic+"replication.factor=1") // The benchmark's clusters have one broker.
+	}
+	ready := func(context.Context) bool { return true }
+	return startJava(t, "mirror", ready, "org.apache.kafka.connect.mirror.MirrorMaker", properties(t, lines...))
 }
 
 // migrate-memory: the peak resident MiB of a copy of 1,000 partitions. Each has 128 KiB of records, and 16 have another 64 MiB,
