@@ -18,7 +18,7 @@ const (
 // Use names a row of the table.
 type Use int
 
-// The rows. services/docs/limits.md describes each.
+// The rows. services/docs/limits.md describes those that grow with an application.
 const (
 	Runtime Use = iota // Everything outside Go's soft limit: code, the catalog's mapped file, socket buffers.
 	Garbage            // The least space between the live heap and the soft limit.
@@ -31,17 +31,17 @@ const (
 	Queues
 	Requests
 	KafkaRequests
-	Responses
+	Responses       // Records and values from memory, the log or another broker.
 	RemoteResponses // Those that are loaded from the bucket.
-	Deliveries
-	Listings
-	ArrivingBatches
-	WaitingBatches
-	Decompression
-	Pushes
-	Feeds
-	Compaction
-	TableCache
+	Deliveries      // Jobs on their way to workers.
+	Listings        // Pages of the catalog.
+	ArrivingBatches // Batches of sessions that have not fully arrived.
+	WaitingBatches  // Batches that wait in links.
+	Decompression   // Batches that are being decompressed.
+	Pushes          // Jobs that are being pushed.
+	Feeds           // Copies on their way to a feed.
+	Compaction      // The keys of compactions. With less memory, a compaction makes more passes.
+	TableCache      // Recently used values of tables.
 	uses
 )
 
