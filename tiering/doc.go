@@ -86,6 +86,39 @@
 //
 // What a manifest named so names is never swept ([Pin]), until the snapshot is deleted.
 //
+// # Design choices
+//
+//   - A segment is normally uploaded in one request, because stores charge for each part. A first pass over the log
+//     computes its size and CRC32C. A directory bucket needs no such pass.
+//   - A reader checks the shard, lineage, epoch and first LSN in a segment's index. Another shard's segment could
+//     have the same size and valid checksums.
+//   - A manifest records only the epoch of its last entry. Replicas discard older epochs at different times, and
+//     would otherwise compute different manifests.
+//   - A prefix is released by a claim of the next generation, because claims are never overwritten. If two claims
+//     have the same generation, neither is valid.
+//   - The index keeps every slice of every pack, needed or not. Otherwise a purge could miss a trimmed or duplicate
+//     slice.
+//   - Compacted streams keep their own segments. Key compaction replaces whole segments, and so needs to know
+//     nothing of packs.
+//   - A merge is committed by an archive mark, and replaces exactly its inputs. It runs beside the uploads, and
+//     does not start while the log is short of space. Recently uploaded small segments stay in a sixteenth of the
+//     memory cache, which saves their download.
+//   - Segments of an earlier lineage, and those that have moved to an index object, are not merged.
+//   - Tombstones have files of their own, although the journal has the recent ones too. A backup copy has no
+//     journal, and a bucket that has lost its journal must still keep a deleted stream deleted.
+//   - The files of folded tombstones are not merged into one sorted list. Lookups are rare and ask for many names
+//     at once, so a scan is enough, and a complete file is never rewritten or copied twice.
+//   - Finding garbage and deleting it are separate steps. The log is asked after the listing was made, so a segment
+//     that was committed in between is safe. Snapshots and running reads are checked before the delete.
+//   - A manifest is deleted after the objects that it retired, so an interrupted run can find them again.
+//   - Bulk work shares the memory of the read-ahead. Compaction, verification, a page of a table and similar work
+//     load blocks or objects concurrently, and use them in order.
+//   - A scan requests eight blocks at a time, because an object store needs less processor time for large ranges.
+//     It uses an HTTP/1.1 connection of its own, which is cheaper than HTTP/2 for a single transfer. Large requests
+//     start one after another, because socket buffers are too large for slow reading to slow the store down.
+//   - Clients can fetch whole blocks themselves, by signed URL or through a broker. This works only for segments
+//     that the newest manifest names, so an uncommitted upload cannot be read.
+//
 // # Concurrency
 //
 // A [Store] is safe for concurrent use, a [Reader] has one user at a time. Close

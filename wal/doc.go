@@ -61,6 +61,39 @@
 //   - Entries are found through extents and replay, never by scanning older files.
 //   - A copied entry counts only if the index still maps its LSN to where it was copied from.
 //
+// # Design choices
+//
+//   - The next write group is prepared while the previous one is synced. It may be written early, but it is
+//     acknowledged only after its own sync. Entries become readable when they are acknowledged.
+//   - Payloads of 16 KiB and more are not copied. Their memory belongs to the log until the write is complete.
+//   - The index is sparse. An extent covers up to 128 KiB of adjacent entries of one shard and takes 48 bytes of
+//     memory. A lookup scans one extent.
+//   - Two files are held in reserve, one for commands and one for copying entries that are still needed out of an
+//     old file. A checkpoint starts no copy that it lacks the space to finish.
+//   - A file is 1/16 of the budget by default, and at most 64 MiB. It is raised to a little over 8 MiB if six such
+//     files fit in the budget. An entry never spans files, so a small budget limits the size of an entry. A larger
+//     entry is refused at once, because waiting could not help.
+//   - A file is reused only after a checkpoint that does not refer to it is durable. The broker takes checkpoints
+//     periodically and when space is short. A checkpoint that omits a shard fails, so state cannot be lost by an
+//     oversight.
+//   - A busy log does not copy what archiving is about to free. Nothing is copied out of a file that holds entries
+//     of a shard with 16 MiB or more in the log. The copy is made after all once the file is a minute old, three
+//     quarters of the log are used, or space runs out.
+//   - Erasure works in place. It overwrites everything outside the checkpoint's extents with zeroes. It needs no
+//     free space, and it also covers corrupt entries and data from a file's earlier uses. After a delete it skips
+//     what was written later than the shard's last frame, and syncs each file, so that those writes have replaced
+//     the old bytes on the disk too.
+//   - After an incomplete write is cut off, the rest of the file is zeroed, so that a later start cannot find the
+//     removed data. A later file that is not part of the chain loses its header.
+//   - A start repeats the writes that an interrupted start may have left only in the page cache: those zeroes,
+//     erased headers and directory entries. It then confirms the last write group with an empty one.
+//   - Bytes are checksummed as few times as possible. The checksum of a log entry is derived from the batch's own,
+//     which was verified on arrival (meta/crc). Recovery verifies each frame once, and does not verify the entry
+//     inside it again.
+//   - Log files are prepared ahead, in small steps, and reused. Writing into existing blocks is cheaper than
+//     extending a file. Preparing files and uploading segments go only as fast as the log needs, because a burst of
+//     either delays appends.
+//
 // # Concurrency
 //
 // All methods of [Log] may be called from anywhere, at once. Three goroutines, the
