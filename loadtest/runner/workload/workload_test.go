@@ -93,7 +93,7 @@ func TestSizesKeepTheirRangeAndMean(t *testing.T) {
 }
 
 func TestTheReferenceIsComplete(t *testing.T) {
-	readme, err := os.ReadFile("../../../services/docs/load-testing.md")
+	readme, err := os.ReadFile("../../../services/docs/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,13 +105,13 @@ func TestTheReferenceIsComplete(t *testing.T) {
 	}
 	for _, name := range names {
 		if !strings.Contains(string(readme), name+"`") {
-			t.Errorf("load-testing.md does not describe %s", name)
+			t.Errorf("benchmarks.md does not describe %s", name)
 		}
 	}
 	_, sample, _ := strings.Cut(string(readme), "```yaml")
 	sample, _, _ = strings.Cut(sample, "```")
 	if _, err := resolved([]byte(sample)); err != nil {
-		t.Errorf("the sample in load-testing.md: %v", err)
+		t.Errorf("the sample in benchmarks.md: %v", err)
 	}
 }
 

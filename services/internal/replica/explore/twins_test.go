@@ -64,9 +64,9 @@ func TestExploreCatchesTwins(t *testing.T) {
 	}
 }
 
-// The table of mutations in the manual lists every field of Twins.
+// The table of mutations in the README lists every field of Twins.
 func TestTableOfTwins(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/verification.md")
+	page, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 
 const tableFile = "testdata/costs.txt"
 
-const tableComment = `# The work for one unit of each operation, summed over three brokers. services/docs/verification.md explains the columns.
+const tableComment = `# The work for one unit of each operation, summed over three brokers. The package comment explains the columns.
 # "make test-cost ARGS=-update" writes this file. A commit that raises a count says why in its message.
 `
 
