@@ -78,6 +78,9 @@ func (f *fsck) findRoot(ctx context.Context, v *packSurvey) error {
 			if err != nil {
 				return err
 			}
+			if info.Key == folder+FolderProbe {
+				continue
+			}
 			v.listed[info.Key] = info.Size
 			if id, err := pack.ParseRootID(info.Key); err == nil {
 				roots = append(roots, id)

@@ -33,7 +33,11 @@ func progressOf(ctx context.Context) *atomic.Uint64 {
 
 // ProbeKey is the key that [Store.ProbeWrites] writes and deletes. It belongs to no stream, and
 // neither do the keys that begin with it.
-const ProbeKey = streamFolder + "~probe"
+const ProbeKey = streamFolder + FolderProbe
+
+// FolderProbe is the name of an object that tests whether a folder can be written. A kill may leave one behind, so
+// whatever lists a folder ignores it.
+const FolderProbe = "~probe"
 
 // ProbeWrites checks that the bucket accepts a new object beside the folders of the
 // streams. That tells an outage of the bucket from a refusal of single streams.

@@ -10,13 +10,10 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 )
-
-// FolderProbe is the name of the object with which an upgrade tests a folder of the bucket. Every release ignores
-// such a key, and the start after a kill replaces and deletes it.
-const FolderProbe = "~probe"
 
 // reachBaseline is one attempt to finalize the features that the catalog of an earlier release lacks. That cannot be
 // undone, so it comes after all checks:
@@ -87,13 +84,13 @@ func checkFolders(ctx context.Context, b bucket.Bucket) error {
 			return err
 		}
 	}
-	return b.Delete(ctx, []string{tombstoneFolder + FolderProbe})
+	return b.Delete(ctx, []string{tombstoneFolder + tiering.FolderProbe})
 }
 
 // probeFolder lists a folder, and writes, reads and deletes an object in it.
 func probeFolder(ctx context.Context, b bucket.Bucket, folder string) error {
 	const text = "probe\n"
-	key := folder + FolderProbe
+	key := folder + tiering.FolderProbe
 	for _, err := range b.List(ctx, folder, "") {
 		if err != nil {
 			return err

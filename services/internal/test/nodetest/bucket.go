@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/node/backend"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -36,7 +35,7 @@ func (l *bucketLink) Delete(ctx context.Context, keys []string) error {
 }
 
 func isProbe(key string) bool {
-	return strings.HasPrefix(key, tiering.ProbeKey) || strings.HasSuffix(key, backend.FolderProbe)
+	return strings.HasPrefix(key, tiering.ProbeKey) || strings.HasSuffix(key, tiering.FolderProbe)
 }
 
 func (l *bucketLink) write(ctx context.Context, probe bool, send func() error) error {

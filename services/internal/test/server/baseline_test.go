@@ -15,10 +15,10 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/node/backend"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -127,7 +127,7 @@ func (c oldCluster) wantUpgraded() {
 	if len(contents.Features) != features || len(contents.Tokens) != 1 {
 		c.T.Errorf("the journal has %d features and %d tokens, want %d and 1", len(contents.Features), len(contents.Tokens), features)
 	}
-	if left := slices.DeleteFunc(c.Keys(""), func(key string) bool { return !strings.HasSuffix(key, backend.FolderProbe) }); len(left) > 0 {
+	if left := slices.DeleteFunc(c.Keys(""), func(key string) bool { return !strings.HasSuffix(key, tiering.FolderProbe) }); len(left) > 0 {
 		c.T.Errorf("the bucket has %q, want no probe", left)
 	}
 	c.Holds(c.shard, "archived", "in the log")
@@ -198,7 +198,7 @@ func TestABrokerOfTheBaselineDoesNotDelayTheUpgrade(t *testing.T) {
 func TestAnOldBrokerThatRegistersDuringTheCheckOfTheBucketDelaysTheUpgrade(t *testing.T) {
 	runOld(t, 1, func(t *testing.T, c oldCluster) {
 		c.Downgrade(4)
-		probe := c.Nodes[0].Faults.Hold(fault.Fault{Op: fault.Put, Key: backend.FolderProbe})
+		probe := c.Nodes[0].Faults.Hold(fault.Fault{Op: fault.Put, Key: tiering.FolderProbe})
 		wait := c.startAll()
 		time.Sleep(20 * time.Second)
 		old, err := c.register("old", 4, time.Hour)
@@ -245,7 +245,7 @@ func TestTheUpgradeNeedsABucketThatAllowsAllFolders(t *testing.T) {
 func TestTheUpgradeSurvivesAKillAtEachStep(t *testing.T) {
 	for step, kill := range map[string]func(c oldCluster){
 		"during the check of the bucket": func(c oldCluster) {
-			_, err := c.Bucket.Put(c.Context(), "roots/"+backend.FolderProbe, bucket.Bytes([]byte("probe\n")), bucket.PutOptions{})
+			_, err := c.Bucket.Put(c.Context(), "roots/"+tiering.FolderProbe, bucket.Bytes([]byte("probe\n")), bucket.PutOptions{})
 			c.Must(err)
 		},
 		"right after the transaction": func(c oldCluster) {
@@ -279,6 +279,28 @@ func TestTheUpgradeSurvivesAKillAtEachStep(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A broker that is killed during its check does not repeat it if another one has finalized the features meanwhile.
+func TestTheProbesOfAKilledBrokerAreNoFault(t *testing.T) {
+	runOld(t, 1, func(t *testing.T, c oldCluster) {
+		for _, folder := range []string{"packs/", "roots/", "journal/", "owners/"} {
+			_, err := c.Bucket.Put(c.Context(), folder+tiering.FolderProbe, bucket.Bytes([]byte("probe\n")), bucket.PutOptions{})
+			c.Must(err)
+		}
+		c.Start()
+		c.Snapshot()
+		c.Must(c.Nodes[0].Stop())
+		if faults := nodetest.Faults(t, c.Bucket); len(faults) > 0 {
+			t.Errorf("fsck finds %v, want no fault", faults)
+		}
+		result, err := nodetest.New(t, nodetest.Options{Bucket: c.Bucket}).Restore(restore.Options{})
+		c.Must(err)
+		defer result.Close()
+		if result.Streams != 1 || !result.ShutDown {
+			t.Errorf("the restore has %d streams and reports a clean stop: %t; want 1 and true", result.Streams, result.ShutDown)
+		}
+	})
 }
 
 func TestARestoreCreatesItsCatalogAtTheBaseline(t *testing.T) {
