@@ -59,10 +59,45 @@ func (r *restorer) ownerWarning(ctx context.Context) (string, error) {
 			return fmt.Sprintf("%s is a backup copy. A restore takes it over, after which no backup can be copied there", b.Location()), err
 		}
 	}
-	if !owner.Recorded(r.level) {
-		return fmt.Sprintf("at format level %d, %s cannot show whether its cluster is still running. %s", r.level, b.Location(), effect), nil
+	level, err := r.servedLevel(ctx, claims)
+	if err != nil || owner.Recorded(level) {
+		return "", err
 	}
-	return "", nil
+	return fmt.Sprintf("at format level %d, %s cannot show whether its cluster is still running. %s", level, b.Location(), effect), nil
+}
+
+// servedLevel returns the format level of the last cluster that has run. A restore whose cluster has not started
+// does not count: it raises the bucket to the baseline, but the brokers before it still wrote no heartbeats.
+func (r *restorer) servedLevel(ctx context.Context, claims []tiering.Claim) (uint16, error) {
+	b := r.source.Bucket()
+	var firstUnused uint32
+	for _, c := range slices.Backward(claims) {
+		pending, err := owner.Notes{Bucket: b, Generation: c.Generation, Cluster: c.Cluster}.Pending(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if !pending {
+			break
+		}
+		firstUnused = c.Generation
+	}
+	if firstUnused == 0 {
+		return r.level, nil
+	}
+	source, err := planner.ReadSource(ctx, r.source, firstUnused)
+	if err != nil {
+		return 0, err
+	}
+	level := max(catalog.Level, source.Journal.Cluster.Level)
+	for _, s := range source.Snapshots {
+		level = max(level, s.Level)
+	}
+	for _, c := range claims {
+		if c.Generation < firstUnused {
+			level = max(level, c.Level)
+		}
+	}
+	return level, nil
 }
 
 // claim makes the new cluster the owner of its bucket, and waits until no delete of the previous

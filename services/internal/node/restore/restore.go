@@ -115,7 +115,7 @@ type restorer struct {
 	old      oldLogs
 	matched  map[string]bool
 	planning planner.Options
-	level    uint16 // the old cluster's format level, which the new one keeps
+	level    uint16 // the bucket's format level
 	used     uint32 // the highest generation that the objects in From are known to have
 	shutDown bool   // see [Result.ShutDown]
 }

@@ -40,6 +40,9 @@ type Notes struct {
 // Begin records that the cluster has not served. A restore calls it before it claims the bucket.
 func (n Notes) Begin(ctx context.Context) error { return n.put(ctx, pending) }
 
+// Pending reports whether a restore has begun the cluster, and no broker has started in it.
+func (n Notes) Pending(ctx context.Context) (bool, error) { return n.has(ctx, pending) }
+
 // Check returns a [meta.ErrForeign] if the claim is being taken back, or has been.
 func (n Notes) Check(ctx context.Context) error {
 	// A restore checks before and after each write. To prove that a key is absent from S3 takes Load one

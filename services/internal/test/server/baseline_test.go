@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -316,5 +317,34 @@ func TestARestoreCreatesItsCatalogAtTheBaseline(t *testing.T) {
 		}
 		next.Start()
 		next.Holds(c.shard, "archived")
+	})
+}
+
+// The claim and the journal of the first restore have the baseline's level, but the old cluster wrote no heartbeats.
+func TestARepeatedRestoreOfAnOldBucketDoesNotAssumeACleanStop(t *testing.T) {
+	runOld(t, 1, func(t *testing.T, c oldCluster) {
+		c.Must(c.Bucket.Delete(c.Context(), slices.Concat(c.Keys("claims/"), c.Keys(journal.Folder), c.Keys(owner.Folder))))
+		restoreExpecting := func(shutDown bool) *nodetest.Cluster {
+			t.Helper()
+			asked := false
+			next := nodetest.New(t, nodetest.Options{Bucket: c.Bucket})
+			result, err := next.Restore(restore.Options{Confirm: func(string) error {
+				asked = true
+				return nil
+			}})
+			c.Must(err)
+			defer result.Close()
+			if result.ShutDown != shutDown || asked == shutDown {
+				t.Errorf("the restore reports a clean stop: %t, and has asked: %t; want %t and %t", result.ShutDown, asked, shutDown, !shutDown)
+			}
+			return next
+		}
+		restoreExpecting(false)
+		restoreExpecting(false)
+		next := restoreExpecting(false)
+		next.Start()
+		c.Must(next.Nodes[0].Stop())
+		restoreExpecting(true)
+		restoreExpecting(true)
 	})
 }
