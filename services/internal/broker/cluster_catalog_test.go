@@ -264,7 +264,7 @@ func TestB130_ABrokerWithAnOlderCatalog(t *testing.T) {
 		view.show.Store(true)
 		c.KV.DropWatches()
 		time.Sleep(20 * time.Minute)
-		c.Nodes.Append(id, "1")
+		c.Nodes.Without(astray).Append(id, "1") // That broker may answer that the stream does not exist.
 		if held := heldIn(astray, id); held < had || had == 0 {
 			t.Errorf("it had %d bytes of the stream, and has %d", had, held)
 		}

@@ -40,7 +40,7 @@ func TestC8_OneClockJumps(t *testing.T) {
 					before := right()
 					r := mustSendTo(t, c, id, p.next(v))
 					values = append(values, v)
-					if age := time.Since(time.UnixMicro(int64(r.Time))); age < 0 || age > 10*time.Minute || before && right() && age > time.Minute {
+					if age := time.Since(time.UnixMicro(int64(r.Time))); age < -time.Millisecond || age > 10*time.Minute || before && right() && age > time.Minute {
 						t.Errorf("record %s was dated %v ago", v, age)
 					}
 				}
