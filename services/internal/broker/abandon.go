@@ -87,9 +87,6 @@ func surveyReplicas(ctx context.Context, b *Broker, d Description) []repair.Copy
 			Lineage: d.Copy.Lineage, Epoch: d.Copy.LastEpoch, Last: d.Copy.Last,
 		})
 	}
-	if b.opts.Cluster == nil {
-		return list
-	}
 	others := slices.DeleteFunc(slices.Clone(b.registry.All()), func(r catalog.BrokerRow) bool { return r.ID == b.self.Broker })
 	return append(list, repair.SurveyAll(ctx, b.opts.Cluster.Survey, others, d.Row.ID, b.opts.Logger)...)
 }

@@ -16,12 +16,9 @@ import (
 )
 
 func newJournal(b *Broker) *journal.Writer {
-	o, replicas := &b.opts, 1
-	if o.Cluster != nil {
-		replicas = o.Cluster.Copies
-	}
+	o := &b.opts
 	return journal.New(journal.Options{
-		Catalog: o.Catalog, Store: o.Store, Elected: compactorHost{b}.elected, Replicas: replicas,
+		Catalog: o.Catalog, Store: o.Store, Elected: compactorHost{b}.elected, Replicas: o.Cluster.Copies,
 		Interval: o.Purge, Logger: o.Logger, Metrics: b.events.metrics,
 	})
 }

@@ -157,11 +157,9 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	if err := b.wallClock.Start(ctx, b.opts.Group); err != nil {
 		return err
 	}
-	if b.opts.Cluster != nil {
-		if err := b.enter(ctx); err != nil {
-			view.Close()
-			return err
-		}
+	if err := b.enter(ctx); err != nil {
+		view.Close()
+		return err
 	}
 	b.opts.Group.Go("census", b.census.Run)
 	b.opts.Group.Go("features", b.followFeatures)
@@ -271,12 +269,10 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b.opts.Cluster != nil {
-		// Not held for being asked for: only who leads or is named a member holds it.
-		s := newShard(b, id, 0, replica.NewDurable())
-		if _, err := s.grantUnheld(ctx, row); elsewhere(err) {
-			return nil, b.named(err)
-		}
+	// Not held for being asked for: only who leads or is named a member holds it.
+	unheld := newShard(b, id, 0, replica.NewDurable())
+	if _, err := unheld.grantUnheld(ctx, row); elsewhere(err) {
+		return nil, b.named(err)
 	}
 	s, later, err := b.shards.hold(b, id)
 	if later == 0 {

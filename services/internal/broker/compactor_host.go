@@ -29,9 +29,6 @@ func (c *components) Compactor() *repack.Compactor { return c.compactor }
 type compactorHost struct{ b *Broker }
 
 func (h compactorHost) elected(ctx context.Context) (bool, error) {
-	if h.b.opts.Cluster == nil {
-		return true, nil
-	}
 	controller, err := h.b.opts.Catalog.Elections().Controller(ctx)
 	return controller == h.b.self.Broker, err
 }

@@ -70,10 +70,7 @@ func (c *components) Snapshots() *snapshot.Service { return c.snapshots }
 // build makes the components that need the broker's open log. It starts none of them.
 func (c *components) build(b *Broker) {
 	o, id := &b.opts, b.log.Identity()
-	var cluster Cluster
-	if o.Cluster != nil {
-		cluster = *o.Cluster
-	}
+	cluster := &o.Cluster
 	c.streams = streamcache.New(streamcache.Options{
 		Catalog: o.Catalog, Defaults: o.Defaults, AutoCreate: o.AutoCreate, Loaded: b.applySettings, Held: b.heldStream,
 		Place: b.placer.firstEpoch, Admit: b.admitStream,

@@ -9,11 +9,8 @@ import (
 
 // This file has what a broker does when it is demoted.
 
-// Fitness knows which brokers are demoted. Without a cluster it is nil, which finds all fit.
+// Fitness knows which brokers are demoted.
 func (b *Broker) Fitness() *fitness.Monitor {
-	if b.opts.Cluster == nil {
-		return nil
-	}
 	return b.opts.Cluster.Fitness
 }
 

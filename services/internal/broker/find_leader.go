@@ -11,9 +11,6 @@ import (
 // take over. For a shard without replicas, which it does not wake, it returns the broker that
 // would lead it.
 func (b *Broker) FindLeader(ctx context.Context, id meta.ShardID) (meta.BrokerID, error) {
-	if b.opts.Cluster == nil {
-		return b.self.Broker, nil
-	}
 	if s := b.shards.find(id); s == nil || s.mayHibernate() {
 		row, err := b.opts.Catalog.Shard(ctx, id)
 		if err != nil {

@@ -15,7 +15,7 @@ const manyShards = 256
 // if the known brokers are too few, because the election reads their list again.
 func (p *placer) firstEpoch(row catalog.ShardRow) (catalog.ShardRow, error) {
 	b := p.b
-	if b.opts.Cluster == nil || b.closing.Load() || b.registry.CutOff() {
+	if b.closing.Load() || b.registry.CutOff() {
 		return row, nil
 	}
 	_, leader, members := p.place(row)

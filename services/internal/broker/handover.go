@@ -28,9 +28,6 @@ const (
 // possible, so that a planned stop costs no more than an election. Of many idle shards it moves
 // only some. The others get a leader at their next use, or from the controller.
 func (b *Broker) HandOver(ctx context.Context) {
-	if b.opts.Cluster == nil {
-		return
-	}
 	if err := b.handOver(ctx, b.placer.pass); err != nil {
 		b.opts.Logger.Warn("handing over a shard's leadership failed", "error", err)
 	}
@@ -182,7 +179,7 @@ func (s *shard) hasMajorityAmong(brokers map[meta.BrokerID]bool) bool {
 // [meta.NotLeader] if it did, and nil if the shard stays.
 func (p *placer) yieldIsolated(ctx context.Context, row catalog.ShardRow) error {
 	b := p.b
-	if b.opts.Cluster == nil || row.Leader != b.self || row.Boot != b.boot {
+	if row.Leader != b.self || row.Boot != b.boot {
 		return nil
 	}
 	if b.Fitness().HearsNone() {

@@ -344,21 +344,17 @@ func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func())
 			return row, err
 		}
 		next := row
-		move, members, leader, boot := judge(row, s.b.self, s.b.descends, s.b.boot), []meta.Member{s.b.self}, s.b.self, s.b.boot
-		if s.b.opts.Cluster != nil {
-			var stream []catalog.ShardRow
-			if move == form { // for good: it is worth a look at who is there now
-				if err := s.b.registry.Refresh(ctx); err != nil {
-					return row, err
-				}
-				if stream, err = s.b.placer.streamRows(ctx, s.id); err != nil {
-					return row, err
-				}
+		var stream []catalog.ShardRow
+		if judge(row, s.b.self, s.b.descends, s.b.boot) == form { // for good: it is worth a look at who is there now
+			if err := s.b.registry.Refresh(ctx); err != nil {
+				return row, err
 			}
-			var to catalog.BrokerRow
-			move, to, members = s.b.placer.place(row, stream...)
-			leader, boot = meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot
+			if stream, err = s.b.placer.streamRows(ctx, s.id); err != nil {
+				return row, err
+			}
 		}
+		move, to, members := s.b.placer.place(row, stream...)
+		leader, boot := meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot
 		if move == keep && s.needsEpoch(row) {
 			move = grant
 		}

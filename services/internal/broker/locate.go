@@ -9,9 +9,6 @@ import (
 // and the members that it has or would get. The leader is empty if no member runs. Locate does no
 // I/O and opens no shard. The argument stream has the rows of all the stream's shards.
 func (b *Broker) Locate(row catalog.ShardRow, stream []catalog.ShardRow) (leader meta.BrokerID, members []meta.Member) {
-	if b.opts.Cluster == nil {
-		return b.self.Broker, []meta.Member{b.self}
-	}
 	switch t, to, formed := b.placer.place(row, stream...); t {
 	case form:
 		return to.ID, formed
@@ -26,8 +23,5 @@ func (b *Broker) Locate(row catalog.ShardRow, stream []catalog.ShardRow) (leader
 
 // ReplicationFactor returns the number of replicas that a new shard gets now.
 func (b *Broker) ReplicationFactor() int {
-	if b.opts.Cluster == nil {
-		return 1
-	}
 	return max(min(b.ConfiguredReplicas(), len(b.registry.All())), 1)
 }

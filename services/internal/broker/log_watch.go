@@ -83,7 +83,7 @@ func (b *Broker) sampleLog() logSample {
 		entryBytes: b.logWatch.entryBytes.Load(), wanted: b.logWatch.lastWanted.Load() + reserveOverhead,
 	}
 	s.free, s.total, _ = b.log.Room()
-	if b.opts.Cluster != nil && b.ConfiguredReplicas() > 1 && len(b.registry.All()) > 1 {
+	if b.ConfiguredReplicas() > 1 && len(b.registry.All()) > 1 {
 		s.keptFree = credit.KeptFree(s.total)
 	}
 	return s

@@ -102,7 +102,7 @@ func (p *placer) replaced(ctx context.Context, id meta.ShardID, members []meta.M
 // lacks reports whether the shard is led here and should have more members than it has:
 // it was formed, or abandoned, when fewer brokers ran.
 func (s *shard) lacks() bool {
-	if s.b.opts.Cluster == nil || !s.serving.Load() {
+	if !s.serving.Load() {
 		return false
 	}
 	s.mu.Lock()

@@ -25,7 +25,7 @@ func (b *Broker) openLog(ctx context.Context) (*wal.Log, *replay, error) {
 		return log, found, err
 	}
 	log, found, cause := open()
-	if !errors.Is(cause, meta.ErrCorrupt) || b.opts.Cluster == nil {
+	if !errors.Is(cause, meta.ErrCorrupt) {
 		return log, found, cause
 	}
 	done, err := repair.Salvage{Log: o, Catalog: b.opts.Catalog, Survey: b.opts.Cluster.Survey}.Run(ctx, cause)

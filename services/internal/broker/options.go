@@ -24,7 +24,7 @@ type Options struct {
 	Catalog *catalog.Catalog // the control plane
 	Store   *tiering.Store   // the bucket; its prefix is claimed
 	Log     wal.Options      // the log; Replay and Events are the broker's own
-	Cluster *Cluster         // nil: this is the only broker
+	Cluster Cluster          // the other brokers, of which there may be none
 
 	Addresses  []string              // where clients and peers reach this broker
 	Version    string                // of the program

@@ -49,7 +49,7 @@ func judge(row catalog.ShardRow, self meta.Member, descends func(meta.StorageID)
 	}
 }
 
-// place is judge for a broker in a cluster. It also chooses the leader, and the members of a
+// place is judge with a view of the other brokers. It also chooses the leader, and the members of a
 // shard that has none. For those it considers the rows of the stream's shards, if they are given.
 func (p *placer) place(row catalog.ShardRow, stream ...catalog.ShardRow) (t transition, leader catalog.BrokerRow, members []meta.Member) {
 	b := p.b
@@ -104,8 +104,6 @@ func (p *placer) away(row catalog.ShardRow) (why []string) {
 				m, b.self.Storage, m.Storage))
 		case runs:
 			why = append(why, fmt.Sprintf("%s: its broker's directory now has storage id %s, so its replica is untrusted", m, now.Storage))
-		case b.opts.Cluster == nil:
-			why = append(why, m.String()+": it is on another broker, and this broker is not part of a cluster")
 		default:
 			why = append(why, m.String()+": its broker is not running or cannot reach the catalog")
 		}

@@ -27,9 +27,6 @@ func (h repairHost) Shard(n wal.ShardNumber) repair.Shard {
 
 func (h repairHost) Reachable() []catalog.BrokerRow {
 	b := h.b
-	if b.opts.Cluster == nil {
-		return nil
-	}
 	return slices.DeleteFunc(slices.Clone(b.registry.All()), func(r catalog.BrokerRow) bool { return r.ID == b.self.Broker || !b.network.Reaches(r.ID) })
 }
 

@@ -21,7 +21,7 @@ func (b *Broker) ConfiguredReplicas() int { return b.registry.Replicas() }
 
 // ReplicasNotice says that this broker's --replicas does not apply, or is empty.
 func (b *Broker) ReplicasNotice() string {
-	if b.opts.Cluster == nil || b.opts.Cluster.Copies == b.ConfiguredReplicas() {
+	if b.opts.Cluster.Copies == b.ConfiguredReplicas() {
 		return ""
 	}
 	return fmt.Sprintf("its --replicas %d does not apply, because broker %s was last started with %d: "+
@@ -32,9 +32,6 @@ func (b *Broker) ReplicasNotice() string {
 // Replicas returns how many replicas each shard should have. That is --replicas, unless the cluster has never
 // had so many brokers. A broker that is down or was removed does not lower it.
 func (b *Broker) Replicas() int {
-	if b.opts.Cluster == nil {
-		return 1
-	}
 	return max(min(b.ConfiguredReplicas(), b.registry.EverStarted()), 1)
 }
 

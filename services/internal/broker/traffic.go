@@ -42,7 +42,7 @@ func (b *Broker) CountSent(zone string, bytes int) {
 }
 
 func (b *Broker) countReplicated(from meta.BrokerID, bytes int) {
-	if bytes == 0 || b.opts.Cluster == nil || b.opts.Cluster.Zone == "" {
+	if bytes == 0 || b.opts.Cluster.Zone == "" {
 		return
 	}
 	if sender, ok := b.registry.Find(from); ok && !b.InZone(sender.Zone) {

@@ -83,8 +83,7 @@ func hasMajority(members, among []meta.BrokerID) bool {
 // memberBrokers returns the brokers with a replica of the shard. It returns nil if they are not known, because the
 // shard has not been used since the start. s.mu is held.
 func (s *shard) memberBrokers() []meta.BrokerID {
-	cluster := s.b.opts.Cluster
-	if len(s.otherReplicas()) == 0 && s.row.Members != 1 && cluster != nil && s.b.ConfiguredReplicas() > 1 {
+	if len(s.otherReplicas()) == 0 && s.row.Members != 1 && s.b.ConfiguredReplicas() > 1 {
 		return nil
 	}
 	return append([]meta.BrokerID{s.b.self.Broker}, s.otherReplicas()...)

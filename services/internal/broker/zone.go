@@ -10,7 +10,7 @@ const maxReadLag = 4096
 
 // InZone reports whether this broker is in a client's zone.
 func (b *Broker) InZone(zone string) bool {
-	return zone != "" && b.opts.Cluster != nil && b.opts.Cluster.Zone == zone
+	return zone != "" && b.opts.Cluster.Zone == zone
 }
 
 // Nearer returns a broker that is in a client's zone, unlike this one, and can serve a shard. For records

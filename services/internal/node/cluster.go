@@ -11,10 +11,10 @@ import (
 
 // clusterOptions says how the broker works with other brokers. The controller starts once opened
 // is closed, because it uses n.Broker.
-func (n *Node) clusterOptions(opened <-chan struct{}) *broker.Cluster {
-	cfg, t := n.opts.Config, n.opts.Transport
+func (n *Node) clusterOptions(opened <-chan struct{}) broker.Cluster {
+	cfg, t := n.opts.Config, n.opts.transport
 	ranking := control.Ranking{Monitor: n.fitness}
-	return &broker.Cluster{
+	return broker.Cluster{
 		Zone: cfg.Zone, Copies: cfg.Copies, Lease: cfg.Catalog.Lease,
 		Place: ranking.Place, Successor: ranking.Successor, Fitness: n.fitness, Survey: t.Survey, Capture: t.Capture,
 		Connect:    func(self peer.Identity, h peer.Handler) broker.Network { return t.Connect(self, h, n.Group) },
@@ -35,10 +35,10 @@ func (n *Node) runController(ctx context.Context, s *catalog.Session, ranking co
 	cfg := n.opts.Config
 	o := control.Options{
 		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, CurrentCopies: n.Broker.ConfiguredReplicas, MinCopies: n.Broker.MinReplicas,
-		Mover: n.opts.Transport.Mover, Fitness: ranking, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
-		RebalanceRate: cfg.RebalanceRate, Unhealthy: n.opts.Transport.Unhealthy, Progress: n.progress, Census: n.Broker.Census(),
+		Mover: n.opts.transport.Mover, Fitness: ranking, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
+		RebalanceRate: cfg.RebalanceRate, Unhealthy: n.opts.transport.Unhealthy, Progress: n.progress, Census: n.Broker.Census(),
 	}
-	if n.opts.Transport.Load != nil {
+	if n.opts.transport.Load != nil {
 		o.Load = n.loadOf
 	}
 	if cfg.SnapshotEvery > 0 {

@@ -20,7 +20,7 @@ var errDiskFull = errors.New("it is full")
 func (n *Node) runFitness(ctx context.Context) error {
 	self, boot := n.Broker.Identity()
 	h := fitness.Host{
-		Self: self.Broker, Boot: boot, Catalog: n.Backend.Catalog, Probe: n.opts.Transport.Probe,
+		Self: self.Broker, Boot: boot, Catalog: n.Backend.Catalog, Probe: n.opts.transport.Probe,
 		Registered: n.Broker.Registry().All, Connected: n.Broker.Connected, StepAside: n.Broker.StepAside,
 	}
 	h.Member, _ = n.Backend.KV.(fitness.CatalogMember)

@@ -49,9 +49,6 @@ type Options struct {
 	FS     vfs.FS
 	Now    func() time.Time
 
-	// Transport connects the node to other brokers. Without one the broker does not register and
-	// leads every shard. [Serve] sets it.
-	Transport *Transport
 	// Listen and DialContext replace the network on which [Serve] listens and reaches other brokers.
 	Listen      func(network, address string) (net.Listener, error)
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
@@ -69,6 +66,7 @@ type Options struct {
 
 	Hooks
 
+	transport    Transport            // Serve sets it.
 	providers    *oidc.Verifier       // Serve sets it.
 	certificates *clientcert.Verifier // Serve sets it.
 	opened       func(*etcdkv.Store)  // Serve sets it.
@@ -131,7 +129,7 @@ func (n *Node) Open(ctx context.Context, address string) error {
 	o, cfg := &n.opts, n.opts.Config
 	n.Backend = backend.New(backend.Options{
 		Config: cfg, Logger: o.Logger, Registry: n.Registry, Group: n.Group, Now: o.Now, Step: n.step, Certs: n.certs,
-		KV: o.KV, Bucket: o.Bucket, FS: o.FS, Shared: o.KV != nil && o.Transport != nil,
+		KV: o.KV, Bucket: o.Bucket, FS: o.FS, Shared: o.KV != nil,
 		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore, Opened: o.opened, BucketMeter: n.fitness.Meter(fitness.Bucket),
 	})
 	err := n.Backend.Starting(ctx, func(ctx context.Context) error { return n.open(ctx, address) })
@@ -157,13 +155,11 @@ func (n *Node) open(ctx context.Context, address string) error {
 		return err
 	}
 	options, opened := n.brokerOptions(cluster.ID, address), make(chan struct{})
-	if o.Transport != nil {
-		options.Cluster = n.clusterOptions(opened)
-		if !n.Backend.HasLog() {
-			n.step("checking that no running broker has this name")
-			if err := membership.AwaitName(ctx, n.Backend.Catalog, meta.BrokerID(cfg.Broker), cfg.Catalog.Lease); err != nil {
-				return err
-			}
+	options.Cluster = n.clusterOptions(opened)
+	if !n.Backend.HasLog() {
+		n.step("checking that no running broker has this name")
+		if err := membership.AwaitName(ctx, n.Backend.Catalog, meta.BrokerID(cfg.Broker), cfg.Catalog.Lease); err != nil {
+			return err
 		}
 	}
 	if err := n.openAccess(ctx); err != nil {
@@ -177,9 +173,7 @@ func (n *Node) open(ctx context.Context, address string) error {
 		return backend.ExplainLog(cfg.Data, cfg.Broker, err)
 	}
 	close(opened)
-	if o.Transport != nil {
-		n.Group.Go("fitness", n.runFitness)
-	}
+	n.Group.Go("fitness", n.runFitness)
 	return nil
 }
 

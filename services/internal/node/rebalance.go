@@ -26,5 +26,5 @@ func (n *Node) loadOf(ctx context.Context, of catalog.BrokerRow) (load.Report, e
 	if self, _ := n.Broker.Identity(); of.ID == self.Broker {
 		return n.Broker.Load(), nil
 	}
-	return n.opts.Transport.Load(ctx, of)
+	return n.opts.transport.Load(ctx, of)
 }

@@ -87,7 +87,7 @@ func serve(ctx context.Context, o Options, ready func(address string)) (err erro
 		return err
 	}
 	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext, Certs: source, Credential: s.peerCredential}))
-	o.Transport = new(tuned(o.TuneTransport, s.transport()))
+	o.transport = tuned(o.TuneTransport, s.transport())
 	s.node = New(o)
 	s.node.Registry.MustRegister(s.remote.failures)
 	if s.node.certs = source; source != nil {

@@ -58,7 +58,7 @@ type Options struct {
 }
 
 // Registry is one broker's view of the cluster's brokers. It is empty until [Registry.Join]
-// is called, which a broker without a cluster never does. It is safe for concurrent use.
+// is called. It is safe for concurrent use.
 type Registry struct {
 	opts     Options
 	draining atomic.Bool // the broker was told to drain since it started
