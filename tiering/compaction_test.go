@@ -171,17 +171,17 @@ func TestARebuiltManifestNamesTheNewestCompaction(t *testing.T) {
 func TestCompactionMatchesItsGoldenFiles(t *testing.T) {
 	w := newWorld(t)
 	ref := w.compact(w.segmentsOf(2), 2, 3, 6)
-	object := golden.File(t, 2, "compacted-segment.hex", w.objects()[ref.Key])
+	object := golden.File(t, 6, "compacted-segment.hex", w.objects()[ref.Key])
 	if report, err := segment.Inspect(strings.NewReader(string(object)), ref.Size); err != nil || len(report.Faults) > 0 || report.Records != 3 {
 		t.Errorf("report = %+v (error %v), want 3 records and no fault", report, err)
 	}
-	m, err := DecodeManifest(golden.File(t, 2, "compacted-manifest.json", w.objects()[w.manifest.Key()]))
+	m, err := DecodeManifest(golden.File(t, 6, "compacted-manifest.json", w.objects()[w.manifest.Key()]))
 	if err != nil || !reflect.DeepEqual(m, w.manifest) {
 		t.Errorf("manifest = %+v (error %v), want %+v", m, err, w.manifest)
 	}
 	want := w.marks[len(w.marks)-1].payload
 	for _, name := range []string{"compaction-mark.hex", "compaction-state-mark.hex"} {
-		b := golden.File(t, 2, name, want.Encode())
+		b := golden.File(t, 6, name, want.Encode())
 		if got, err := entry.DecodeMark(b); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s = %+v (error %v), want %+v", name, got, err, want)
 		}
@@ -191,6 +191,26 @@ func TestCompactionMatchesItsGoldenFiles(t *testing.T) {
 			}
 		}
 		want.Segment, want.Inputs = nil, nil
+	}
+}
+
+// Format level 2 could write a compacted segment without an index of create times.
+func TestTheCompactionOfLevel2IsRead(t *testing.T) {
+	object := golden.File(t, 2, "compacted-segment.hex", nil)
+	report, err := segment.Inspect(strings.NewReader(string(object)), int64(len(object)))
+	if err != nil || len(report.Faults) > 0 || report.Records != 3 {
+		t.Errorf("report = %+v (error %v), want 3 records and no fault", report, err)
+	}
+	m, err := DecodeManifest(golden.File(t, 2, "compacted-manifest.json", nil))
+	if err != nil || m.Compaction == nil || m.Compaction.Records != 3 {
+		t.Errorf("manifest = %+v (error %v), want a compaction of 3 records", m, err)
+	}
+	for _, name := range []string{"compaction-mark.hex", "compaction-state-mark.hex"} {
+		stored := golden.File(t, 2, name, nil)
+		mark, err := entry.DecodeMark(stored)
+		if err != nil || !slices.Equal(mark.Encode(), stored) {
+			t.Errorf("%s = %+v (error %v), want a mark that encodes to the same bytes", name, mark, err)
+		}
 	}
 }
 
