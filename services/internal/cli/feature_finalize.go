@@ -107,9 +107,12 @@ func finalize(cmd *cobra.Command, r *remote, c *sdk.Client, names []string, befo
 			err = errors.Join(err, warnErr)
 		}
 	}()
+	wasFinalized := func(name string) bool {
+		return slices.ContainsFunc(before, func(f *sdk.Feature) bool { return f.GetName() == name && f.GetFinalized() })
+	}
 	last := "" // The last feature that is not finalized yet. Its snapshot records all of them.
 	for _, name := range names {
-		if !slices.ContainsFunc(before, func(f *sdk.Feature) bool { return f.GetName() == name && f.GetFinalized() }) {
+		if !wasFinalized(name) {
 			last = name
 		}
 	}
@@ -122,7 +125,12 @@ func finalize(cmd *cobra.Command, r *remote, c *sdk.Client, names []string, befo
 			absent = append(absent, before[i].GetAbsent()...)
 		}
 		err = r.print(cmd, &sdk.Feature{Name: name, Finalized: true}, func(w io.Writer) {
-			printLine(w, "finalized %s: releases without it can no longer start in this cluster", name)
+			switch {
+			case !wasFinalized(name) || len(names) == 1:
+				printLine(w, "finalized %s: releases without it can no longer start in this cluster", name)
+			case last == "" && name == names[0]:
+				printLine(w, "all features were finalized already")
+			}
 		})
 		if err != nil {
 			return err
