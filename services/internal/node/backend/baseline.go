@@ -30,6 +30,9 @@ func (b *Backend) reachBaseline(ctx context.Context) (waitingFor string, err err
 		return "", nil
 	}
 	if err := baseline.Check(ctx); err != nil {
+		if _, earlier := errors.AsType[*catalog.EarlierBrokers](err); earlier {
+			err = fmt.Errorf("%w; this broker serves nothing while it waits, so stopping another one can stop the service until all are upgraded", err)
+		}
 		return catalogWait(err), err
 	}
 	missing := baseline.Missing()

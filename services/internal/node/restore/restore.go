@@ -200,7 +200,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	if res.Steps, err = planner.Steps(ctx, t.Catalog); err != nil {
 		return nil, err
 	}
-	res.Steps = slices.Concat(r.repeatSteps(), plan.GroupSteps(), res.Steps)
+	res.Steps = slices.Concat(r.repeatSteps(), revocationSteps(plan), plan.GroupSteps(), res.Steps)
 	if plan.Snapshot == nil && plan.Journal.Generation == 0 {
 		r.Logger.Info("the bucket has no snapshot: namespaces have the default settings, and streams without archived records were not restored")
 	}
@@ -218,6 +218,14 @@ func (r *restorer) repeatSteps() []string {
 	}
 	return []string{"repeat the deletes, purges and token revocations that had failed or had warned of a restore, before clients connect; " +
 		"a restore undoes those that the bucket had not recorded, even with --logs"}
+}
+
+// revocationSteps covers a bucket below format level 4, which has tokens only in its snapshots.
+func revocationSteps(plan *Plan) []string {
+	if plan.Exact || plan.Journal.HasTokens() {
+		return nil
+	}
+	return []string{"revoke again every token that was revoked after the newest snapshot, also if that had succeeded; this bucket did not record revocations"}
 }
 
 // planAndCopy returns the plan once the new cluster's bucket has all of its objects, and the copy if there is one.

@@ -337,6 +337,9 @@ func TestARepeatedRestoreOfAnOldBucketDoesNotAssumeACleanStop(t *testing.T) {
 			if result.ShutDown != shutDown || asked == shutDown {
 				t.Errorf("the restore reports a clean stop: %t, and has asked: %t; want %t and %t", result.ShutDown, asked, shutDown, !shutDown)
 			}
+			if steps := strings.Join(result.Steps, "\n"); strings.Contains(steps, "revoke again every token") == shutDown {
+				t.Errorf("the steps are\n%s\nwant one that repeats all revocations: %t", steps, !shutDown)
+			}
 			return next
 		}
 		restoreExpecting(false)
