@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -14,6 +15,33 @@ type diskFaults struct {
 	stalled   barrier
 	broken    atomic.Bool
 	syncDelay atomic.Int64 // In nanoseconds.
+}
+
+// diskAttachment ends a killed process's use of its disk. The goroutines of that process run for a moment after the
+// disk has been copied. A test that calls the broker directly could otherwise get an acknowledgement of a write
+// that the copy lacks.
+type diskAttachment struct {
+	mu       sync.RWMutex
+	detached bool
+	replaced bool // The test has given the broker another disk, which is not copied and must not see a failure.
+}
+
+// detach runs a function that copies the disk. Every write and sync that has succeeded is in the copy.
+func (a *diskAttachment) detach(copyDisk func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	copyDisk()
+	a.detached = !a.replaced
+}
+
+// confirm returns the result of a write or a sync, or an error if the copy may lack it.
+func (a *diskAttachment) confirm(result error) error {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	if a.detached {
+		return syscall.EIO
+	}
+	return result
 }
 
 // diskLink is one process's view of its disk. It counts the writes of log entries, and applies the faults.
@@ -42,7 +70,7 @@ type linkedFile struct {
 func (f linkedFile) Sync() error {
 	time.Sleep(time.Duration(f.node.cluster.syncDelay.Load() + f.node.disk.syncDelay.Load()))
 	f.node.disk.stalled.pass(context.Background(), f.process)
-	return f.File.Sync()
+	return f.process.disk.confirm(f.File.Sync())
 }
 
 func (f linkedFile) WriteZeroes(from, to int64) error { return vfs.WriteZeroes(f.File, from, to) }
@@ -52,5 +80,5 @@ func (f linkedFile) WriteAll(buffers [][]byte, offset int64) error {
 		return syscall.EIO
 	}
 	f.process.diskWrites.Add(1)
-	return f.File.WriteAll(buffers, offset)
+	return f.process.disk.confirm(f.File.WriteAll(buffers, offset))
 }

@@ -60,6 +60,7 @@ type Node struct {
 
 // process is one run of a broker.
 type process struct {
+	disk   diskAttachment
 	alive  context.Context // Ends when the process can no longer affect anything outside itself.
 	die    context.CancelFunc
 	signal context.CancelFunc // Asks for a graceful stop.
@@ -160,6 +161,7 @@ func (n *Node) options(cfg *run.Config, p *process) node.Options {
 	if c.opts.Tune != nil {
 		c.opts.Tune(n, &o)
 	}
+	p.disk.replaced = o.FS != vfs.FS(n.Disk)
 	o.FS = diskLink{o.FS, n, p}
 	built := o.Built
 	o.Built = func(parts node.Parts) {
@@ -211,7 +213,7 @@ func (n *Node) Kill() {
 	}
 	// The disk is copied second, so it holds everything that the process has told others.
 	n.disconnect()
-	n.Disk = n.Disk.KillClone()
+	n.process.disk.detach(func() { n.Disk = n.Disk.KillClone() })
 	n.Broker.Kill()
 	n.Node.Group.Stop()
 	_ = n.Wait() // The process reports the loss of its listeners or its log.
