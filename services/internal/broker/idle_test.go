@@ -143,8 +143,11 @@ func (c *countedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.
 	return c.KV.Commit(ctx, t)
 }
 
+// Range counts only the listings within one of the streams that populate has made.
 func (c *countedKV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
-	c.ranges.Add(1)
+	if strings.Contains(r.Prefix, "/stream-") {
+		c.ranges.Add(1)
+	}
 	return c.KV.Range(ctx, r)
 }
 
@@ -175,7 +178,6 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 			synctest.Wait()
 			return n.Load(), kv.commits.Load() - commits, kv.ranges.Load() - ranges
 		}
-		_, _, withoutStreams := during(func() {}) // The controller and the jobs list the catalog on timers.
 		quiet := func(when string) {
 			t.Helper()
 			time.Sleep(idleFor) // until the tails are old enough for the bucket, and all that follows
@@ -184,9 +186,9 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 			if changes > 0 || commits > 0 {
 				t.Errorf("%s: a while without use changed the disk %d times, and wrote to the catalog %d times", when, changes, commits)
 			}
-			// The view's audit, and the purge of deleted streams: none of them by stream.
-			if ranges > withoutStreams+100 {
-				t.Errorf("%s: a while without use listed the catalog %d times, but %d times without streams", when, ranges, withoutStreams)
+			// The controller and the jobs list whole folders on timers, but none of them lists a single stream.
+			if ranges > 0 {
+				t.Errorf("%s: a while without use listed the rows of single streams %d times, want 0", when, ranges)
 			}
 		}
 		ids := populate(t, n, nodetest.Sized(100, 10))

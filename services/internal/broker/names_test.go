@@ -405,13 +405,16 @@ func TestB37_AppendsInFlightWhenTheStreamIsDeleted(t *testing.T) {
 func TestB37_DeleteWhileAShardIsOpened(t *testing.T) {
 	var remove atomic.Pointer[func()] // The broker reads the catalog in the background from its start.
 	kv := &hookedKV{after: func(key string) {
-		if f := remove.Load(); f != nil && strings.HasPrefix(key, "shards/") {
+		if !strings.HasPrefix(key, "shards/") {
+			return
+		}
+		if f := remove.Swap(nil); f != nil { // The delete may read the shard too.
 			(*f)()
 		}
 	}}
 	n := nodetest.StartNode(t, nodetest.Options{Tune: intercept(kv, &kv.KV)})
 	id := n.Create("logs/app")
-	remove.Store(new(sync.OnceFunc(func() { n.Delete(id) })))
+	remove.Store(new(func() { n.Delete(id) }))
 	_, err := send(n, id, nodetest.Batch(batch.NoProducer(), "x"))
 	isErr(t, err, meta.ErrDeleted)
 	if held := n.Broker.Held(id.Stream); len(held) != 0 {

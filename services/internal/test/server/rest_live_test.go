@@ -126,7 +126,7 @@ func TestAnIdleFeedKeepsItsStreamWithoutAGoroutine(t *testing.T) {
 		synctest.Wait()
 		var stacks strings.Builder
 		check(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))
-		if all := stacks.String(); !strings.Contains(all, "rest.(*reader).next") || strings.Contains(all, "rest.(*feed).") {
+		if all := stacks.String(); !strings.Contains(all, "protocol/http.(*reader).next") || strings.Contains(all, "protocol/http.(*feed).") {
 			t.Errorf("want a goroutine for the reader and none for its feed:\n%s", all)
 		}
 

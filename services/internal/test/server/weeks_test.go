@@ -36,7 +36,7 @@ var boundedElements = map[string]bool{
 	"replica.overlay.queue":      true, // Limits.Pending
 	"queue.Service.reasons":      true, // keptReasons
 	"table.cache.young":          true, // half of its account
-	"tiering.Store.proofs":       true, // maxProofs
+	"tiering.Tombstones.proofs":  true, // maxProofs
 	"tiering.cache.items":        true, // --cache-memory
 	"tiering.passedBlocks.order": true, // passedBytes
 	"tiering.smallSegments.byID": true, // smallShare
