@@ -150,7 +150,7 @@ func (a *Auditor) begin(ctx context.Context, m *Manifest, base Inheritance) (*au
 		}
 		run.listed[info.Key] = info.Size
 	}
-	run.Audit.run = run
+	run.run = run
 	var err error
 	run.entries, err = a.s.packs.Slices(ctx, m.Shard)
 	run.timeline = a.timelineOf(m.Shard, m.Lineage, run.entries)

@@ -149,7 +149,7 @@ func (d *disaster) second(ctx context.Context) error {
 // appends afterwards.
 func (d *disaster) third(ctx context.Context) error {
 	old, client := d.current(), d.load.client
-	defer client.Close()
+	defer func() { _ = client.Close() }()
 	err := errors.Join(leaveGroupBehind(ctx, old.Servers), leaveQueueBehind(ctx, old.Servers))
 	if err != nil {
 		return err

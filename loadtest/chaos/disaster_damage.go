@@ -25,7 +25,7 @@ func (d *disaster) object(ctx context.Context, key string) (data []byte, info mi
 	if err != nil {
 		return nil, info, err
 	}
-	defer o.Close()
+	defer func() { _ = o.Close() }()
 	if data, err = io.ReadAll(o); err == nil {
 		info, err = o.Stat()
 	}

@@ -73,7 +73,7 @@ func TestE25_GrantCopiesMembersVerbatim(t *testing.T) {
 
 // Rows: E25. A controller that acts on an old reading.
 func TestE25_GrantComparesTheRevision(t *testing.T) {
-	run := func(t *testing.T, kv kvstore.KV, twins catalog.Twins) (error, catalog.ShardRow) {
+	run := func(t *testing.T, kv kvstore.KV, twins catalog.Twins) (catalog.ShardRow, error) {
 		c := setUp(t, kv, catalog.Options{Twins: twins})
 		s := create(t, c, "a")
 		old := grant(t, c, s, "b1", "b2", "b3")
@@ -82,16 +82,16 @@ func TestE25_GrantComparesTheRevision(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := c.Shards().Grant(t.Context(), old, member("b3"), 9, nil)
-		return err, shardOf(t, c, s)
+		return shardOf(t, c, s), err
 	}
 	onBoth(t, func(t *testing.T, kv compactor) {
-		err, now := run(t, kv, catalog.Twins{})
+		now, err := run(t, kv, catalog.Twins{})
 		if _, in := now.Member("b4"); !errors.Is(err, meta.ErrConflict) || !in || now.Committed != 10 {
 			t.Errorf("%v; row %+v", err, now)
 		}
 	})
 	t.Run("twin", func(t *testing.T) {
-		if err, now := run(t, memkv.New(memkv.Options{}), catalog.Twins{GrantUnguarded: true}); err != nil || now.Leader != member("b3") {
+		if now, err := run(t, memkv.New(memkv.Options{}), catalog.Twins{GrantUnguarded: true}); err != nil || now.Leader != member("b3") {
 			t.Errorf("a grant without a guard went unnoticed: %v, %+v", err, now)
 		}
 	})

@@ -35,8 +35,6 @@ type scaleRun struct {
 	patience time.Duration // Of until.
 
 	repeated atomic.Int64 // Writes that failed, and were sent again.
-
-	createCPU, createRate float64 // Seconds for each stream, and streams a second.
 }
 
 func newScale(b *testing.B, setting launcher.Setting, streams int) *scaleRun {

@@ -250,9 +250,6 @@ func withAPI(below ...string) []string {
 	return may
 }
 
-// inBroker is what tests import that run a component inside a whole broker.
-var inBroker = slices.Concat(lower, fakes, []string{"services/internal/broker"})
-
 // only names libraries that some rooms alone may import; their tests as well, but for
 // the libraries in tested.
 var only = []struct {

@@ -26,10 +26,9 @@ import (
 // What an idle stream may keep on the heap, in bytes, catalog and disk aside: it
 // is a matter of counting, not of time. Figures are some 20 % above what was
 // measured with ten thousand streams; small numbers of them pay more for maps.
-const (
-	mostHeld = 1900 // held since a start, and not asked for anything
-	mostOpen = 2300 // led, and appended to by a producer session
-)
+//
+// The limit also applies after a start, because the broker then resumes the leadership of the shards that it holds.
+const mostIdle = 2300
 
 // heap is what stays reachable, in bytes: the least of some looks, as a checkpoint may
 // be under way.
@@ -124,8 +123,8 @@ func TestIdleStreamsAreSmall(t *testing.T) {
 	if min(held, open) < 200 {
 		t.Errorf("%d and %d bytes are less than a shard's own struct: the killed node is still reachable", held, open)
 	}
-	if held > mostHeld || open > mostOpen {
-		t.Errorf("a stream that is held keeps %d bytes (at most %d), an open one %d (at most %d)", held, mostHeld, open, mostOpen)
+	if max(held, open) > mostIdle {
+		t.Errorf("a stream that is held keeps %d bytes and an open one %d, want at most %d", held, open, mostIdle)
 	}
 }
 

@@ -143,10 +143,12 @@ func (w *walk) opAppend(k *known) {
 		default:
 			s.doubt = before
 			var condition *meta.ConditionFailed
+			token := a.Conditions.FenceToken
+			fenced := k.strict && token == nil || token != nil && *token != k.token
 			switch {
 			case errors.Is(err, meta.ErrFenced) && resend:
 				w.fault("a retry to %s of what was stored at %d: %v", k.id, s.result.First, err)
-			case errors.Is(err, meta.ErrFenced) && sure && !(k.strict && a.Conditions.FenceToken == nil || a.Conditions.FenceToken != nil && *a.Conditions.FenceToken != k.token):
+			case errors.Is(err, meta.ErrFenced) && sure && !fenced:
 				w.fault("append to %s: token %v did not pass the fence %q (strict: %v)", k.id, a.Conditions.FenceToken, k.token, k.strict)
 			case errors.Is(err, meta.ErrFenced):
 			case errors.As(err, &condition):
