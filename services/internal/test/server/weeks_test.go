@@ -102,6 +102,9 @@ func noiseOf(name string) int {
 	switch {
 	case strings.HasPrefix(name, "heap"):
 		return 8 * heapSampleBytes
+	case strings.HasPrefix(name, "object bytes in manifests"):
+		// Two manifests more or less are noise, and each has a vector of epochs that grows until it is pruned.
+		return 4 << 10
 	case strings.Contains(name, "bytes"):
 		return 256
 	}
