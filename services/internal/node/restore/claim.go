@@ -63,6 +63,7 @@ func (r *restorer) ownerWarning(ctx context.Context) (string, error) {
 	if err != nil || owner.Recorded(level) {
 		return "", err
 	}
+	r.belowHistory = true
 	return fmt.Sprintf("at format level %d, %s cannot show whether its cluster is still running. %s", level, b.Location(), effect), nil
 }
 

@@ -118,6 +118,8 @@ type restorer struct {
 	level    uint16 // the bucket's format level
 	used     uint32 // the highest generation that the objects in From are known to have
 	shutDown bool   // see [Result.ShutDown]
+	// belowHistory says that the last cluster that ran was below format level 4, even if an unused restore has raised the bucket since.
+	belowHistory bool
 }
 
 // Run restores into the catalog that o.Config names.
@@ -200,7 +202,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	if res.Steps, err = planner.Steps(ctx, t.Catalog); err != nil {
 		return nil, err
 	}
-	res.Steps = slices.Concat(r.repeatSteps(), revocationSteps(plan), plan.GroupSteps(), res.Steps)
+	res.Steps = slices.Concat(r.repeatSteps(), r.revocationSteps(plan), plan.GroupSteps(), res.Steps)
 	if plan.Snapshot == nil && plan.Journal.Generation == 0 {
 		r.Logger.Info("the bucket has no snapshot: namespaces have the default settings, and streams without archived records were not restored")
 	}
@@ -221,8 +223,9 @@ func (r *restorer) repeatSteps() []string {
 }
 
 // revocationSteps covers a bucket below format level 4, which has tokens only in its snapshots.
-func revocationSteps(plan *Plan) []string {
-	if plan.Exact || plan.Journal.HasTokens() {
+func (r *restorer) revocationSteps(plan *Plan) []string {
+	recorded := plan.Journal.HasTokens() && !r.belowHistory
+	if plan.Exact || recorded {
 		return nil
 	}
 	return []string{"revoke again every token that was revoked after the newest snapshot, also if that had succeeded; this bucket did not record revocations"}
