@@ -190,7 +190,7 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 				t.Errorf("%s: a while without use listed the rows of single streams %d times, want 0", when, ranges)
 			}
 		}
-		ids := populate(t, n, nodetest.Sized(100, 10))
+		ids := populate(t, n, 100) // With only a few streams, the view's audit reads their tombstones one by one.
 		quiet("after appends")
 		if err := n.Stop(); err != nil {
 			t.Fatal(err)
