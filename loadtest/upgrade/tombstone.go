@@ -66,6 +66,11 @@ func checkTombstones(ctx context.Context, b builds, dir string) error {
 		return fmt.Errorf("after a restore: %w", err)
 	}
 	err = s.serve(ctx, b.head, stopped, func(c cli) error {
+		if b.Level < baselineLevel {
+			if err := deleteUpgradeSnapshot(ctx, c); err != nil {
+				return err
+			}
+		}
 		return errors.Join(verify(c), s.deleteAndFold(ctx, c, clock, "live"), s.onlyFolded("gone"))
 	}, flags...)
 	if err != nil {
@@ -74,6 +79,12 @@ func checkTombstones(ctx context.Context, b builds, dir string) error {
 	return together(b.readers(), func(binary string) error {
 		return cli{binary: binary}.run(ctx, "backup verify --from", s.objects()).failure()
 	})
+}
+
+// deleteUpgradeSnapshot deletes the snapshot of this tree's first start. The tombstone of a stream that a snapshot has
+// is not folded.
+func deleteUpgradeSnapshot(ctx context.Context, c cli) error {
+	return c.expectAll(ctx, `eventually snapshot list -> 1-1\s+kept`, "snapshot delete 1-1 --yes")
 }
 
 // copyStream copies the segments and manifests of a stream from one directory bucket to another.
