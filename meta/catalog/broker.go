@@ -100,7 +100,7 @@ func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease kvstore.
 }
 
 // Renew keeps the lease alive and checks that the registration is still this
-// one's. kvstore.ErrLease: it is gone or somebody else's; register anew.
+// session's. After kvstore.ErrLease it has ended or was replaced, so register again.
 func (s *Session) Renew(ctx context.Context) error {
 	if err := s.c.kv.KeepAlive(ctx, s.Lease); err != nil {
 		return err

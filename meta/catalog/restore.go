@@ -67,8 +67,8 @@ func (x Restore) Finish(ctx context.Context) error {
 	return err
 }
 
-// Inherit is an operator's word that the clusters from which this one was restored are gone
-// for good: nobody writes in their lineages any more.
+// Inherit records an operator's confirmation that the clusters from which this one was restored are gone
+// permanently, so that nothing more is written in their lineages.
 func (x Restore) Inherit(ctx context.Context) error {
 	_, err := change(ctx, x.c, "inherit what was restored", func() (struct{}, error) {
 		cl, err := x.c.Cluster(ctx)
@@ -81,7 +81,7 @@ func (x Restore) Inherit(ctx context.Context) error {
 	return err
 }
 
-// Inherited is the lineage below which nobody writes any more, as far as an operator said so.
+// Inherited returns the lineage below which, as an operator has confirmed, nothing more is written.
 func (x Restore) Inherited(ctx context.Context) (meta.Lineage, error) {
 	kv, found, _, err := x.c.kv.Get(ctx, keyInherited)
 	if err != nil || !found {

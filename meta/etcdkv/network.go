@@ -160,7 +160,7 @@ type ConnectOptions struct {
 }
 
 // Connect opens the catalog's store on members in other processes, or on an etcd
-// that somebody else runs; that one must allow transactions of kvstore.MaxOps
+// that is run separately. Such an etcd must allow transactions of kvstore.MaxOps
 // operations and kvstore.MaxRequestBytes. meta.ErrUnavailable when none answers.
 func Connect(ctx context.Context, opt ConnectOptions) (*Store, error) {
 	set(&opt.Timeout, 10*time.Second)

@@ -59,8 +59,11 @@ func (s *Service) Job(ctx context.Context, q Ref, action JobAction, shard uint32
 		if reply.Result.State == JobCancelled { // The copy is trimmed soon, so the source shard must remember this.
 			_, err = Ask(ctx, s.host.Route, q, q.shard(shard), NoteCancelledRequest{Offset: offset})
 		}
-		if err != nil || reply.Result.State != 0 && reply.Result.State != JobDone && reply.Result.State != JobRemoved {
+		if err != nil {
 			return reply.Result, err
+		}
+		if state := reply.Result.State; state != 0 && state != JobDone && state != JobRemoved {
+			return reply.Result, nil
 		}
 	}
 	return job, nil

@@ -66,8 +66,13 @@ func (s *Scrubber) mendJournal(ctx context.Context) error {
 		return err
 	}
 	j, err := journal.Verify(ctx, journal.In(store.Bucket()), store.Ownership().Generation()+1)
-	if err != nil || j.Doubt == "" && !j.Single && len(j.Damaged) == 0 && j.Generation == store.Ownership().Generation() && j.Revision >= head.Revision {
+	if err != nil {
 		return err
+	}
+	intact := j.Doubt == "" && !j.Single && len(j.Damaged) == 0
+	current := j.Generation == store.Ownership().Generation() && j.Revision >= head.Revision
+	if intact && current {
+		return nil
 	}
 	return journal.Checkpoint(ctx, cat, store)
 }
