@@ -3,9 +3,11 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
@@ -63,9 +65,12 @@ func (b *Broker) ReplicaStats(ctx context.Context, id meta.ShardID) (st ShardSta
 		}
 	}
 	sum, err := s.archive.Summary(ctx, written, row.Base)
-	if err != nil || sum.Next < next {
+	switch {
+	case x.lastAppend != 0:
+		st.LastAppend = x.lastAppend
+	case err != nil || sum.Next < next:
 		st.LastAppend = b.appendTime(number, next-1)
-	} else {
+	default:
 		st.LastAppend = sum.LastAppend
 	}
 	if err != nil {
@@ -91,6 +96,7 @@ type shardExtent struct {
 	written     tiering.ManifestID // the newest manifest that the log knows to be in the bucket
 	number      wal.ShardNumber
 	row         placing
+	lastAppend  meta.Micros // the append time of the record before next, or 0 if that is no longer in memory
 }
 
 // extent is not ok if the replica may be incomplete.
@@ -103,7 +109,23 @@ func (s *shard) extent() (x shardExtent, ok bool) {
 	}
 	mark, _ := s.durable.WrittenManifest()
 	x.written, x.number, x.row = tiering.ManifestID{Lineage: s.durable.Lineage(), Mark: mark}, s.number, s.row
+	x.lastAppend = s.recentAppendTime(x.next)
 	return x, ok && s.gone == nil
+}
+
+// recentAppendTime returns the append time of the last batch that begins before an offset, or 0 if
+// that batch is no longer in memory. The followers can commit a batch before the leader's own log
+// has it. s.mu is held.
+func (s *shard) recentAppendTime(before meta.Offset) meta.Micros {
+	if s.others == nil {
+		return 0
+	}
+	for _, e := range slices.Backward(s.others.recent) {
+		if e.Kind == entry.Batch && e.Offset < before {
+			return e.Time
+		}
+	}
+	return 0
 }
 
 // appendTime returns the append time of a record in the log, or 0 if it cannot be read.
