@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -87,8 +88,11 @@ func appendEach(t testing.TB, n *nodetest.Node, ids []meta.ShardID, p batch.Prod
 
 // idleBytes measures what a stream costs that is held, and one that is open.
 func idleBytes(t testing.TB, streams int) (held, open int64) {
-	c := nodetest.Start(t, nodetest.Options{Tune: nodetest.SmallLog(1<<30, 8<<20)})
-	n := c.Nodes[0] // so that nothing presses for a checkpoint
+	c := nodetest.New(t, nodetest.Options{Tune: nodetest.SmallLog(1<<30, 8<<20)}) // Nothing forces a checkpoint of so large a log.
+	// The pager's first round comes at a random time and allocates a compressor of 270 KB, which belongs to no stream.
+	c.PauseJob(job.CatalogPages)
+	c.Start()
+	n := c.Nodes[0]
 	ids := populate(t, n, streams)
 	goroutines := runtime.NumGoroutine()
 	if err := n.Stop(); err != nil {
