@@ -39,6 +39,7 @@ func isProbe(key string) bool {
 }
 
 func (l *bucketLink) write(ctx context.Context, probe bool, send func() error) error {
+	l.node.cluster.preemption.maybe()
 	if !l.node.paused.pass(ctx, l.process) {
 		return bucket.ErrUnavailable
 	}

@@ -85,6 +85,7 @@ func (l *catalogLink) reachLeader(ctx context.Context, kind error) error {
 }
 
 func (l *catalogLink) pass(ctx context.Context) bool {
+	l.node.cluster.preemption.maybe()
 	return l.node.paused.pass(ctx, l.process) && l.node.noCatalog.pass(ctx, l.process)
 }
 

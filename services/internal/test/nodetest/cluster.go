@@ -71,6 +71,7 @@ type Cluster struct {
 	synthetic bool         // The cluster runs in a synctest bubble.
 
 	catalogLeader atomic.Pointer[Node]
+	preemption    *preemption
 }
 
 // Run calls test with a running cluster in a synctest bubble.
@@ -105,7 +106,7 @@ func New(t testing.TB, o Options) *Cluster {
 	}
 	now := time.Now()
 	c := &Cluster{
-		T: t, KV: newKV(o.KV), Bucket: o.Bucket, opts: o, dir: t.TempDir(),
+		T: t, KV: newKV(o.KV), Bucket: o.Bucket, opts: o, dir: t.TempDir(), preemption: newPreemption(),
 		network:   memnet.New(cmp.Or(o.SocketBuffer, 256<<10)),
 		synthetic: now.String() == now.Round(0).String(), // A bubble's clock has no monotonic reading.
 	}

@@ -68,6 +68,7 @@ type linkedFile struct {
 }
 
 func (f linkedFile) Sync() error {
+	f.node.cluster.preemption.maybe()
 	time.Sleep(time.Duration(f.node.cluster.syncDelay.Load() + f.node.disk.syncDelay.Load()))
 	f.node.disk.stalled.pass(context.Background(), f.process)
 	return f.process.disk.confirm(f.File.Sync())
@@ -76,6 +77,7 @@ func (f linkedFile) Sync() error {
 func (f linkedFile) WriteZeroes(from, to int64) error { return vfs.WriteZeroes(f.File, from, to) }
 
 func (f linkedFile) WriteAll(buffers [][]byte, offset int64) error {
+	f.node.cluster.preemption.maybe()
 	if f.node.disk.broken.Load() {
 		return syscall.EIO
 	}

@@ -155,7 +155,7 @@ func (n *Node) options(cfg *run.Config, p *process) node.Options {
 			if err == nil && p.alive.Err() != nil {
 				_ = conn.Close()
 			}
-			return conn, err
+			return c.preemption.wrap(conn), err
 		},
 	}
 	if c.opts.Tune != nil {
