@@ -286,23 +286,34 @@ func TestD13_BrokenCopyIsAbandoned(t *testing.T) {
 //
 // Rows: E17, N2
 func TestE17_OlderCatalogIsOvertaken(t *testing.T) {
-	kv := memkv.New(memkv.Options{})
-	n := nodetest.StartNode(t, nodetest.Options{KV: kv, Tune: brokertest.Mutated(broker.Twins{TrustRewound: true})})
-	id := n.Create("logs/app")
-	n.Append(id, "0")
-	older := kv.Backup()
-	all := []string{"0"}
-	for range 4 {
+	synctest.Test(t, func(t *testing.T) {
+		kv := memkv.New(memkv.Options{})
+		c := nodetest.Start(t, nodetest.Options{KV: kv, Tune: brokertest.Mutated(broker.Twins{TrustRewound: true})})
+		n := c.Nodes[0]
+		id := n.Create("logs/app")
+		n.Append(id, "0")
+		older := kv.Backup()
+		all := []string{"0"}
+		for range 4 {
+			stops["clean stop"](n)
+			n.Start()
+			all = append(all, "more")
+			n.Append(id, "more")
+		}
 		stops["clean stop"](n)
 		n.Start()
-		all = append(all, "more")
-		n.Append(id, "more")
-	}
-	stops["clean stop"](n)
-	n.Start()
-	kv.Rewind(older)
-	n.Append(id, "after")
-	want(t, n.Read(id, 0), append(all, "after")...)
+		kv.Rewind(older)
+		c.Eventually("the broker sees the registration of its first start", func() bool {
+			row, _ := n.Broker.Registry().Find(n.ID)
+			_, boot := n.Broker.Identity()
+			return row.Boot != boot
+		})
+		c.Nodes.Append(id, "after")
+		want(t, n.Read(id, 0), append(all, "after")...)
+		if row := state(t, n, id); row.Epoch > 20 {
+			t.Errorf("epoch = %d, want only a few more than the starts of the broker", row.Epoch)
+		}
+	})
 }
 
 // duplicate adds a machine with a broker's name and a copy of its disk, and does not start it.

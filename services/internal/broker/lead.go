@@ -374,6 +374,10 @@ func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func())
 			}
 			return row, other
 		case grant:
+			if leader == s.b.self && boot != s.b.boot {
+				// This process could not lead that epoch, and would ask for the next one at once.
+				return row, meta.Errorf(meta.ErrUnavailable, "shard %s: the catalog has the registration of another start of broker %s: try again", s.id, leader.Broker)
+			}
 			next, err = cat.Shards().Grant(ctx, row, leader, boot, nil)
 		case form:
 			if err := s.b.checkFirstMembers(row, members); err != nil {
