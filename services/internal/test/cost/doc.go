@@ -19,7 +19,7 @@
 //     concurrent transactions together
 //   - bucket-requests: requests to the bucket, with one for each page of a listing
 //
-// The counts include the background jobs that run during a measurement. So that one run of a job does not fail a
+// The counts include the background jobs that run during a measurement, except the allocations of a replay from the bucket. So that one run of a job does not fail a
 // count near zero, a whole measurement may differ by 2 proposals, 2 bucket requests, 3 syncs, 6 messages and 4 KiB.
 // The test does not count system calls, copied bytes, reads of the catalog, or the work of TLS and etcd. An update
 // also records changes from 3% on, which do not fail the test. ARGS='-v -run TestCost/append-kafka' prints the

@@ -91,8 +91,7 @@ func replayingBucket(connect reader) func(*world) {
 		w.start()
 		w.appendTo(stream) // The shard gets a leader.
 		read := connect(w, id, false)
-		w.quiesce()
-		w.measure(func() { w.Must(read(replayRecords)) })
+		w.measureOnce(func() { w.Must(read(replayRecords)) })
 	}
 }
 

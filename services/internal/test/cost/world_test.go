@@ -87,6 +87,20 @@ func (w *world) measure(run func()) {
 	w.totals = append(w.totals, w.meter.count(w.Cluster, run))
 }
 
+// measureOnce measures an operation that cannot be repeated and that mostly waits. The brokers' timers then allocate
+// as much as the operation does, so it subtracts the allocations of an idle cluster at the same seconds of a later minute.
+func (w *world) measureOnce(run func()) {
+	w.quiesce()
+	began := time.Now()
+	total := w.meter.count(w.Cluster, run)
+	took := time.Since(began)
+
+	w.quiesce()
+	idle := w.meter.count(w.Cluster, func() { time.Sleep(took) })
+	total[allocations] -= idle[allocations]
+	w.totals = append(w.totals, total)
+}
+
 // warmUp is the number of calls that [world.repeat] does not count.
 const warmUp = 2
 
