@@ -17,7 +17,7 @@ import (
 // and their objects with them.
 func TestT4_Retention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		age := 2 * time.Hour
+		age := 2 * time.Hour // It ends before the daily snapshot, which would keep the segments.
 		c := nodetest.Start(t, nodetest.Options{Flags: []string{segmentsOnly, shortGrace, fmt.Sprint("--hibernate-after=", age/8)}})
 		n := c.Nodes[0]
 		id := n.CreateWith("logs/app", catalog.StreamConfig{SegmentAge: time.Second, RetentionRecords: 5, RetentionAge: age})

@@ -91,7 +91,7 @@ func (c *Config) bindArchive(flags *pflag.FlagSet) {
 	BytesVar(flags, &c.CacheDisk, "cache-disk", 1<<30, "disk space in --data for caching archived records that are read repeatedly; 0 or a dir: bucket turns this cache off")
 	flags.BoolVar(&c.DirectReads, "direct-reads", false, "let clients download archived records from the bucket by signed URLs, which anyone who has them can use for 5 minutes")
 	flags.DurationVar(&c.SweepInterval, "sweep-interval", time.Minute, "time between garbage collections in the bucket")
-	flags.DurationVar(&c.SweepGrace, "sweep-grace", 10*time.Minute, "how long to keep a replaced or expired object for reads that are still running")
+	flags.DurationVar(&c.SweepGrace, "sweep-grace", 10*time.Minute, "how long to keep a replaced or expired object for reads that are still running; 0 means 1m")
 	flags.DurationVar(&c.HibernateAfter, "hibernate-after", time.Hour, "keep a shard only in the bucket after it was unused for this long, until its next use; 0 means never")
 	flags.UintVar(&c.OpenShards, "open-shards", 0, "shards that a broker holds before the least recently used ones hibernate early (default: one for each 64KiB of the memory limit, fewer when memory is short, at least 8192)")
 	flags.DurationVar(&c.SnapshotEvery, "snapshot-every", 24*time.Hour, "time between scheduled snapshots of the cluster; 0 turns them off")
