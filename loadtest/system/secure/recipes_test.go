@@ -42,10 +42,12 @@ func TestRecipesForBrokers(t *testing.T) {
 
 func TestRecipesForSecretsAndBackups(t *testing.T) {
 	t.Parallel()
+	releases := gotest.Releases()
+	last := releases[len(releases)-1]
 	o := deploy(t, must(t, func() (string, error) {
-		return server.BuildCommit(t.Context(), "../../..", gotest.Releases()[1].Commit, t.TempDir())
+		return server.BuildCommit(t.Context(), "../../..", last.Commit, t.TempDir())
 	}))
-	o.expect("varve cluster status", "format level 2")
+	o.expect("varve cluster status", fmt.Sprint("format level ", last.Level))
 	o.usePackage(cluster.Binary(t))
 	o.follow("Upgrade")
 	o.expect("varve cluster status", "format level 6")
