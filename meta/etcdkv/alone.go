@@ -33,7 +33,7 @@ func goAlone(ctx context.Context, dir string, force bool) error {
 		err = mayGoAlone(ctx, dir, db.peers, force)
 	}
 	if err == nil {
-		err = keepAll(dir)
+		err = keepAll(dir, db)
 	}
 	if err != nil {
 		return err
@@ -67,8 +67,13 @@ func mayGoAlone(ctx context.Context, dir string, peers []string, force bool) err
 
 // keepAll marks all entries of a member's log as committed. Of the last ones it had not
 // heard yet that they are, and etcd would drop them, acknowledged or not.
-func keepAll(dir string) error {
+//
+// It also completes a write that a power cut has interrupted, because etcd appends to the log as it goes on alone.
+func keepAll(dir string, db dataState) error {
 	dir = filepath.Join(dir, "member", "wal")
+	if _, err := clearTornTail(dir); err != nil {
+		return err
+	}
 	snaps, err := wal.ValidSnapshotEntries(zap.NewNop(), dir)
 	if err != nil {
 		return err
@@ -82,9 +87,19 @@ func keepAll(dir string) error {
 		return err
 	}
 	_, state, entries, err := w.ReadAll()
-	if err == nil && len(entries) > 0 {
-		last := entries[len(entries)-1].GetIndex()
-		err = w.Save(&raftpb.HardState{Term: state.Term, Vote: state.Vote, Commit: &last}, nil)
+	if err != nil {
+		return errors.Join(err, w.Close())
 	}
+	last, term := start.GetIndex(), max(state.GetTerm(), db.term)
+	for _, e := range entries {
+		last, term = e.GetIndex(), max(term, e.GetTerm())
+	}
+	// The data file can have entries that did not reach this log. Empty ones stand in for them.
+	var missing []*raftpb.Entry
+	for last < db.index {
+		last++
+		missing = append(missing, &raftpb.Entry{Term: &db.term, Index: new(last)})
+	}
+	err = w.Save(&raftpb.HardState{Term: &term, Vote: state.Vote, Commit: &last}, missing)
 	return errors.Join(err, w.Close())
 }

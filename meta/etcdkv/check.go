@@ -45,7 +45,7 @@ func check(dir, prefix string) (db dataState, err error) {
 		return db, damaged(dir, fmt.Errorf("data file member/snap/db: %w", err))
 	}
 	_, db.joining = savedVote(dir)
-	err = checkLog(filepath.Join(dir, "member", "wal"), &db)
+	err = checkLogAfterCrash(filepath.Join(dir, "member", "wal"), &db)
 	if errors.Is(err, ErrRemoved) {
 		return db, noMember(dir)
 	}
@@ -269,6 +269,8 @@ func checkLog(dir string, db *dataState) error {
 	return agree(start, state, entries, *db)
 }
 
+// agree compares the log with the data file. The last entries may have a later term than the state: etcd writes
+// them first, and a power cut can take the state that follows.
 func agree(start *walpb.Snapshot, state *raftpb.HardState, entries []*raftpb.Entry, db dataState) error {
 	last, term := start.GetIndex(), start.GetTerm()
 	for _, e := range entries {
@@ -287,8 +289,6 @@ func agree(start *walpb.Snapshot, state *raftpb.HardState, entries []*raftpb.Ent
 		return fmt.Errorf("the data file holds entries up to %d, but the log ends at %d", db.index, last)
 	case db.index < start.GetIndex():
 		return fmt.Errorf("the log starts after entry %d, but the data file ends at %d", start.GetIndex(), db.index)
-	case term > state.GetTerm() && len(entries) > 0:
-		return fmt.Errorf("entries of term %d, but the vote is of term %d", term, state.GetTerm())
 	}
 	return nil
 }

@@ -47,6 +47,7 @@
 // process for later (a failing disk) ends only the goroutine it happened on:
 // [Store.Failed] is closed, calls fail, and the program decides. The next start believes
 // nothing that only the kernel's memory may hold: it is written again first.
+// A last record that a power cut has torn is not damage, and is dropped (torn.go).
 //
 // # Space
 //
