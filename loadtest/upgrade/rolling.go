@@ -66,6 +66,7 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 	}{
 		{"the release serves", r.load.advances},
 		{"the release uses its features", func(ctx context.Context) error { return data.write(ctx, cli{binary: b.old, servers: c.Servers}) }},
+		{"a finalization before the upgrade warns", r.finalizeBeforeTheUpgrade},
 		{"upgrade broker-1", replace(0, b.head, stopped)},
 		{"broker-1 compares its clock with the release's", guard(0)},
 		{"each build takes a snapshot of empty shards", func(ctx context.Context) error { return r.snapshotEmptyShards(ctx, objects) }},
@@ -183,6 +184,22 @@ func (r *rolling) clockIsGuarded(ctx context.Context, broker int) error {
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// finalizeBeforeTheUpgrade runs this tree's command while all brokers have the release.
+func (r *rolling) finalizeBeforeTheUpgrade(ctx context.Context) error {
+	if r.headLevel == r.Level {
+		return nil // This tree has no feature that the release lacks.
+	}
+	const warning = "the brokers run an older release"
+	got := r.operator.run(ctx, "feature finalize --all")
+	if err := got.failure(); err != nil {
+		return err
+	}
+	if !strings.Contains(got.errOut, warning) {
+		return fmt.Errorf("%s printed %q, want a warning with %q", got.command, got.errOut, warning)
 	}
 	return nil
 }

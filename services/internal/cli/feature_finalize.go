@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -44,6 +45,7 @@ does not succeed, the features are still finalized, and the command says what to
 					if names, err = finalizable(cmd.Context(), c, features, force); err != nil {
 						return err
 					}
+					warnOfOlderBrokers(cmd.ErrOrStderr(), features)
 				}
 				return finalize(cmd, r, c, names, features)
 			})
@@ -78,6 +80,20 @@ func finalizable(ctx context.Context, c *sdk.Client, features []*sdk.Feature, fo
 			"start them with the new release and try again, or add --force to finalize without them", strings.Join(down, ", "))
 	}
 	return names, nil
+}
+
+// warnOfOlderBrokers names the features of this program that no broker has. The operator may have installed
+// a release and forgotten to restart the brokers.
+func warnOfOlderBrokers(w io.Writer, features []*sdk.Feature) {
+	missing := catalog.KnownFeatures()
+	for _, f := range features {
+		delete(missing, f.GetName())
+	}
+	if len(missing) == 0 {
+		return
+	}
+	warnf(w, "the brokers run an older release than this command, so these features stay off: %s; upgrade every broker, and finalize again",
+		strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
 }
 
 // neededBrokers lists the members of the catalog, and the brokers that are down and hold shards.
