@@ -94,8 +94,8 @@ func printReach(out io.Writer, p *restore.Result, from string, hasLogs bool) {
 		printLine(out, "the cluster has shut down; the bucket has all records if its brokers exited with 0 and have not run since")
 		return
 	}
-	printLine(out, "note: the bucket shows no clean stop, so it lacks any records that were not archived yet; "+
-		"a restore with --logs takes them from stopped brokers")
+	printLine(out, "note: the bucket shows no clean stop, so it lacks any records and any progress of groups and queues "+
+		"that were not archived yet; a restore with --logs takes them from stopped brokers")
 }
 
 // printNotRestored prints the streams and records that the restore left out.

@@ -45,7 +45,7 @@ func (r *restorer) ownerWarning(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	case running.SeemsAlive():
-		return fmt.Sprintf("the cluster that owns %s seems to be alive: a broker was running %s ago, and has not shut down. %s",
+		return fmt.Sprintf("the cluster that owns %s seems to be alive: a broker wrote its last heartbeat %s ago, and has not shut down. %s",
 			b.Location(), unit.Duration(max(time.Second, time.Since(running.Last).Round(time.Second))), effect), nil
 	case running.Brokers > 0:
 		return fmt.Sprintf("the cluster that owns %s has not shut down: it has failed, or runs without access to the bucket. %s", b.Location(), effect), nil
