@@ -72,7 +72,8 @@ func (b *basis) settled(sh *Shard) bool {
 		return true
 	case !sh.uploaded: // No leader has changed what a restore, an undelete or a migration has stored.
 		return true
-	case s.bases.Generation == generation && sh.Chosen == markOf(s.bases.ByShard[sh.Of.Shard]):
+	case s.bases.Generation >= generation && sh.Chosen == markOf(s.bases.ByShard[sh.Of.Shard]):
+		// A cluster has begun with this mark. That can be a later one, if the stream was left out afterwards.
 		return true
 	case b.hasSnapshotPositions(sh) && sh.Chosen == markOf(*sh.Captured) && sh.capturedProgress == nil:
 		return true

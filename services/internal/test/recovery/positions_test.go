@@ -41,6 +41,20 @@ func (b *billing) crashAndRestore() string {
 	return strings.Join(result.Notices, "\n")
 }
 
+func (b *billing) deleteSnapshotsBefore(newest string) {
+	client := b.Any().SDK()
+	b.Within(time.Minute, "only the newest snapshot is left", func() bool {
+		list, err := client.Snapshots(b.Context(), "")
+		b.Must(err)
+		for _, s := range list {
+			if s.GetId() != newest && s.GetState() == "kept" {
+				b.Must(client.DeleteSnapshot(b.Context(), s.GetId()))
+			}
+		}
+		return len(list) == 1
+	})
+}
+
 func (b *billing) want(t *testing.T, position uint64) {
 	t.Helper()
 	got, invoices := b.Position(b.orders, "billing"), len(b.Read(b.invoices, 0))
@@ -88,6 +102,30 @@ func TestRestoreSetsGroupsBackToWhatIsArchived(t *testing.T) {
 				b.Archive(b.orders, "a second restore changes nothing")
 				b.crashAndRestore()
 				b.want(t, test.want)
+			})
+		})
+	}
+}
+
+// The snapshot that has shown a position to be safe may be gone by the time that its stream is left out.
+func TestALeftOutStreamKeepsThePositionsThatAnEarlierRestoreHasKept(t *testing.T) {
+	for name, bringBack := range map[string]func(*billing){
+		"adopted":  func(b *billing) { adopt(b.Cluster, "shop/orders") },
+		"restored": func(b *billing) { b.crashAndRestore() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+				b := newBilling(c)
+				b.PauseJob(job.Horizon)
+				b.process(3)
+				b.Snapshot()
+				b.crashAndRestore()
+
+				b.deleteSnapshotsBefore(b.Snapshot())
+				b.Kill()
+				b.Cluster, _ = b.Restored(b.Bucket, restore.Options{Include: []string{"shop/invoices"}})
+				bringBack(b)
+				b.want(t, 3)
 			})
 		})
 	}
