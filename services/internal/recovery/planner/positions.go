@@ -34,6 +34,9 @@ func (in *inventory) readArchived(ctx context.Context) (err error) {
 	return err
 }
 
+// earliestHorizon is the horizon of a cluster that has recorded none yet. It precedes every commit.
+const earliestHorizon meta.Micros = 1
+
 // horizon returns that of a generation, or 0 if none is known.
 func (b *basis) horizon(generation uint32) meta.Micros {
 	horizon := b.archived[generation].Before
@@ -45,7 +48,7 @@ func (b *basis) horizon(generation uint32) meta.Micros {
 	for _, c := range b.Claims {
 		// Such a cluster records its horizon soon after its first commit, so its beginning is not long ago.
 		if c.Generation == generation && c.Level >= catalog.KnownFeatures()[catalog.FeatureSafeDefaults] {
-			horizon = max(horizon, 1)
+			horizon = max(horizon, earliestHorizon)
 		}
 	}
 	return horizon
@@ -68,12 +71,14 @@ func (b *basis) settled(sh *Shard) bool {
 		return true
 	case sh.tail != nil:
 		return false
+	case generation < sh.Chosen.Lineage.Generation(): // The mark is lost, and may be the one that has set these positions back.
+		return false
 	case generation != b.served && s.wasLeftOut == nil && !s.late && !sh.resumed: // An earlier restore has set them back.
 		return true
 	case !sh.uploaded: // No leader has changed what a restore, an undelete or a migration has stored.
 		return true
-	case s.bases.Generation >= generation && sh.Chosen == markOf(s.bases.ByShard[sh.Of.Shard]):
-		// A cluster has begun with this mark. That can be a later one, if the stream was left out afterwards.
+	case s.bases.Generation >= generation && sh.Changed == nil && sh.Chosen == b.initialMark(sh):
+		// The cluster that has received this mark can be a later one, if the stream was left out afterwards.
 		return true
 	case b.hasSnapshotPositions(sh) && sh.Chosen == markOf(*sh.Captured) && sh.capturedProgress == nil:
 		return true

@@ -35,6 +35,11 @@ func (p *pastStates) position(ctx context.Context, group string) (*replica.Posit
 		return nil, err
 	}
 	best := positionIn(safe, group)
+	if safe == nil {
+		if best, err = p.inheritedPosition(ctx, group); err != nil {
+			return nil, err
+		}
+	}
 	marks := slices.DeleteFunc(slices.Clone(p.marks), func(id tiering.ManifestID) bool { return later(id, safeMark) == safeMark })
 	for len(marks) > 0 { // A busy shard has thousands of marks, and the times of its commits only grow.
 		middle := len(marks) / 2
@@ -56,6 +61,24 @@ func (p *pastStates) position(ctx context.Context, group string) (*replica.Posit
 	return best, nil
 }
 
+// inheritedPosition returns a group's position in the mark that the cluster has continued from, if that precedes
+// the horizon of its own generation. If the restore has changed that mark, the search finds the changed one.
+func (p *pastStates) inheritedPosition(ctx context.Context, group string) (*replica.Position, error) {
+	if p.horizon == earliestHorizon { // The search would find nothing.
+		return nil, nil
+	}
+	mark := p.shard.continuedMark(p.shard.Lineage)
+	state, err := p.state(ctx, mark)
+	if err != nil {
+		return nil, err
+	}
+	found := positionIn(state, group)
+	if found == nil || found.Time >= p.checker.horizon(mark.Lineage.Generation()) {
+		return nil, nil
+	}
+	return found, nil
+}
+
 func positionIn(state *replica.State, group string) *replica.Position {
 	if state == nil {
 		return nil
@@ -74,7 +97,7 @@ func (p *pastStates) safeState(ctx context.Context) (mark tiering.ManifestID, st
 	case p.hasSnapshotPositions(sh):
 		mark = markOf(*sh.Captured)
 	case sh.stream.bases.Generation == sh.Lineage.Generation():
-		mark = markOf(sh.stream.bases.ByShard[sh.Of.Shard])
+		mark = p.initialMark(sh)
 	}
 	switch progress := sh.capturedProgress; {
 	case progress == nil || !p.hasSnapshotPositions(sh):

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node/restore"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -103,6 +104,70 @@ func TestRestoreSetsGroupsBackToWhatIsArchived(t *testing.T) {
 				b.crashAndRestore()
 				b.want(t, test.want)
 			})
+		})
+	}
+}
+
+// Hibernation makes the newest mark a shard's base, and a checkpoint of the journal records that.
+func TestRestoreSetsBackAGroupWhoseShardHibernates(t *testing.T) {
+	for _, test := range []struct {
+		name         string
+		flags        []string
+		restoreFirst bool
+		wakeAgain    bool
+	}{
+		{name: "in a pack"},
+		{name: "in a segment", flags: []string{"--shared-below=0"}},
+		{name: "woken again", wakeAgain: true},
+		{name: "after a restore", restoreFirst: true},
+		{name: "after a restore, in a manifest", flags: []string{"--shared-below=0"}, restoreFirst: true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			flags := append([]string{"--hibernate-after=1m"}, test.flags...)
+			nodetest.Run(t, nodetest.Options{Flags: flags}, func(t *testing.T, c *nodetest.Cluster) {
+				b := newBilling(c)
+				b.process(3)
+				b.Append(b.orders, "order")
+				b.Advance(11 * time.Minute)
+				if test.restoreFirst {
+					b.crashAndRestore()
+					b.Advance(3 * time.Minute)
+				}
+
+				b.Append(b.invoices, "an invoice that is never archived")
+				b.Commit(b.orders, "billing", 4)
+				for !b.Hibernates(b.orders) {
+					b.Append(b.invoices, "another, which keeps its shard awake")
+					b.Advance(10 * time.Second)
+				}
+				b.Must(journal.Checkpoint(b.Context(), b.Any().Catalog, b.Any().Store))
+				if test.wakeAgain {
+					b.Archive(b.orders, "order")
+				}
+				b.crashAndRestore()
+				b.want(t, 3)
+			})
+		})
+	}
+}
+
+// A restored cluster may be lost before it has a snapshot or a horizon of its own.
+func TestASecondRestoreKeepsThePositionThatTheFirstHasChosen(t *testing.T) {
+	for _, flags := range [][]string{nil, {"--shared-below=0"}} {
+		nodetest.Run(t, nodetest.Options{Flags: flags}, func(t *testing.T, c *nodetest.Cluster) {
+			b := newBilling(c)
+			b.process(3)
+			b.Advance(11 * time.Minute)
+			b.process(2)
+			b.Archive(b.orders, "the upload has the position")
+			b.crashAndRestore()
+			b.crashAndRestore()
+			b.want(t, 3)
+
+			b.Commit(b.orders, "billing", 4)
+			b.Archive(b.orders, "the upload has the position")
+			b.crashAndRestore()
+			b.want(t, 3)
 		})
 	}
 }
