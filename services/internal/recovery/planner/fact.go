@@ -89,15 +89,9 @@ func (b *basis) learn(s *Stream, f *fact) error {
 		}
 		sh.Listed, sh.sizes[f.Segment.Key] = true, f.Segment.Size
 		sh.ListedBytes += f.Segment.Size
-		sh.lastSegment = later(sh.lastSegment, f.Segment.First)
-		if f.Segment.Uploaded {
-			sh.noteUpload(f.Segment.First)
-		}
+		sh.lastSegment, sh.uploaded = later(sh.lastSegment, f.Segment.First), sh.uploaded || f.Segment.Uploaded
 	case f.Entry != nil:
-		sh.Entries = append(sh.Entries, *f.Entry)
-		if !f.Entry.IsCut() && !b.own(f.Entry.Lineage) {
-			sh.noteUpload(tiering.ManifestID(f.Entry.ID()))
-		}
+		sh.Entries, sh.uploaded = append(sh.Entries, *f.Entry), sh.uploaded || !f.Entry.IsCut() && !b.own(f.Entry.Lineage)
 	case f.Journaled != nil:
 		s.recorded, s.wasLeftOut = f.Journaled, nil
 		if s.bases.Generation < b.Journal.Generation {

@@ -75,9 +75,9 @@ func (b *basis) settled(sh *Shard) bool {
 		return false
 	case generation != b.served && s.wasLeftOut == nil && !s.late && !sh.resumed: // An earlier restore has set them back.
 		return true
-	case !sh.uploaded: // No leader has changed what a restore, an undelete or a migration has stored.
+	case sh.unchanged():
 		return true
-	case s.bases.Generation >= generation && sh.Changed == nil && sh.Chosen == b.initialMark(sh):
+	case s.bases.Generation >= generation && sh.Changed == nil && sh.Chosen == sh.initialMark():
 		// The cluster that has received this mark can be a later one, if the stream was left out afterwards.
 		return true
 	case b.hasSnapshotPositions(sh) && sh.Chosen == markOf(*sh.Captured) && sh.capturedProgress == nil:

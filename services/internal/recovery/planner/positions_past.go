@@ -67,6 +67,9 @@ func (p *pastStates) inheritedPosition(ctx context.Context, group string) (*repl
 	if p.horizon == earliestHorizon { // The search would find nothing.
 		return nil, nil
 	}
+	if generation := p.shard.Lineage.Generation(); p.Journal.Generation < generation || p.Journal.RewoundBy >= generation {
+		return nil, nil // The cluster may have begun with a snapshot, whose positions precede those of that mark.
+	}
 	mark := p.shard.continuedMark(p.shard.Lineage)
 	state, err := p.state(ctx, mark)
 	if err != nil {
@@ -97,7 +100,7 @@ func (p *pastStates) safeState(ctx context.Context) (mark tiering.ManifestID, st
 	case p.hasSnapshotPositions(sh):
 		mark = markOf(*sh.Captured)
 	case sh.stream.bases.Generation == sh.Lineage.Generation():
-		mark = p.initialMark(sh)
+		mark = sh.initialMark()
 	}
 	switch progress := sh.capturedProgress; {
 	case progress == nil || !p.hasSnapshotPositions(sh):

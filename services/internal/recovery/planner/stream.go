@@ -60,7 +60,6 @@ type Shard struct {
 	sizes       map[string]int64   // of its segments
 	lastSegment tiering.ManifestID // the lineage and the first LSN of its newest segment
 	uploaded    bool               // A leader has written a segment or a slice.
-	firstUpload tiering.ManifestID // the first of those in the last generation that has any
 	timelines   []meta.Timeline    // as the journal and the snapshot record them
 	expected    catalog.Base       // the newest mark that any row names
 	marked      bool               // The options expect a mark of it.

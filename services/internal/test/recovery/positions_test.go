@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -170,6 +171,28 @@ func TestASecondRestoreKeepsThePositionThatTheFirstHasChosen(t *testing.T) {
 			b.want(t, 3)
 		})
 	}
+}
+
+// A leader that has only a commit to archive writes a manifest without a segment.
+func TestRestoreSetsBackAGroupOfAnUndeletedStreamWithoutNewRecords(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--hibernate-after=1m"}}, func(t *testing.T, c *nodetest.Cluster) {
+		b := newBilling(c)
+		b.process(3)
+		b.Append(b.orders, "order")
+		_, err := brokertest.Undelete(t, b.Any().Broker, brokertest.TakeSnapshot(t, b.Any().Broker, b.Any().Catalog), "shop/orders", "shop/copy", false)
+		b.Must(err)
+		b.orders = b.Shard("shop/copy", 0)
+		b.Advance(11 * time.Minute)
+
+		b.Append(b.invoices, "an invoice that is never archived")
+		b.Commit(b.orders, "billing", 4)
+		for !b.Hibernates(b.orders) {
+			b.Append(b.invoices, "another, which keeps its shard awake")
+			b.Advance(10 * time.Second)
+		}
+		b.crashAndRestore()
+		b.want(t, 3)
+	})
 }
 
 // The snapshot that has shown a position to be safe may be gone by the time that its stream is left out.
