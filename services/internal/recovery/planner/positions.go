@@ -69,22 +69,20 @@ func (b *basis) settled(sh *Shard) bool {
 	switch {
 	case sh.Mark == 0, b.logsAreComplete():
 		return true
-	case sh.tail != nil:
+	case sh.tail != nil, sh.Changed != nil: // The state is rebuilt from logs or segments.
 		return false
 	case generation < sh.Chosen.Lineage.Generation(): // The mark is lost, and may be the one that has set these positions back.
 		return false
 	case generation != b.served && s.wasLeftOut == nil && !s.late && !sh.resumed: // An earlier restore has set them back.
 		return true
-	case sh.unchanged():
-		return true
-	case s.bases.Generation >= generation && sh.Changed == nil && sh.Chosen == sh.initialMark():
+	case sh.Chosen == sh.initialMark():
 		// The cluster that has received this mark can be a later one, if the stream was left out afterwards.
 		return true
 	case b.hasSnapshotPositions(sh) && sh.Chosen == markOf(*sh.Captured) && sh.capturedProgress == nil:
 		return true
 	}
 	slice := plan.State(sh.Entries, pack.MarkID(sh.Chosen))
-	if slice == nil || sh.Changed != nil || sh.torn {
+	if slice == nil || sh.torn {
 		return false
 	}
 	uploadedEarlier := slice.Pack.Kind == pack.Uploaded && meta.Micros(slice.Pack.Number) < b.horizon(generation)
@@ -121,6 +119,9 @@ func (c *checker) setBack(ctx context.Context, sh *Shard) error {
 		return err
 	}
 	horizon := c.horizon(sh.Lineage.Generation())
+	if c.mayHaveRewound(sh.Lineage.Generation(), sh.Chosen.Lineage.Generation()) { // The mark of that restore is lost.
+		horizon = min(horizon, earliestHorizon)
+	}
 	if state.LastTime() < horizon && len(state.Transactions().Open()) == 0 {
 		sh.torn = false
 		return nil
@@ -166,12 +167,17 @@ func (c *checker) setGroupsBack(ctx context.Context, sh *Shard, state *replica.S
 			return err
 		}
 		complete := state.SetBack(now.Group, earlier, floor)
-		if earlier == nil && sh.Of.Stream.Internal() && state.StartOffset() > 0 { // It is not known when the trimmed ones were finished.
+		to, start := state.Positions(now.Group)[0].Offset, state.StartOffset()
+		switch {
+		case earlier != nil:
+		case sh.Of.Stream.Internal() && start > 0: // It is not known when the trimmed ones were finished.
+			complete = false
+		case to <= start && to > max(floor, past.startBefore(now.Group)): // A new group may have read what is trimmed now.
 			complete = false
 		}
 		g := SetBack{
-			Group: now.Group, From: now.Offset, To: state.Positions(now.Group)[0].Offset,
-			MaySkip: !complete, Removed: !complete && state.StartOffset() > 0, MayRunCancelled: now.MayHaveForgottenSince(earlier),
+			Group: now.Group, From: now.Offset, To: to,
+			MaySkip: !complete, Removed: !complete && start > 0, MayRunCancelled: now.MayHaveForgottenSince(earlier),
 		}
 		if g.To < g.From || g.MaySkip || g.MayRunCancelled {
 			sh.Groups = append(sh.Groups, g)

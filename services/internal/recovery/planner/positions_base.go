@@ -20,10 +20,10 @@ func (sh *Shard) initialMark() tiering.ManifestID {
 	return tiering.ManifestID{}
 }
 
-// unchanged reports whether no leader has changed what a restore, an undelete or a migration has stored.
-// A leader that has only commits to archive may write a manifest without a segment.
-func (sh *Shard) unchanged() bool {
-	return !sh.uploaded && (sh.stream.bases.ByShard[sh.Of.Shard].IsZero() || sh.Chosen == sh.initialMark())
+// mayHaveRewound reports whether a restore between two generations may have returned to a snapshot. That discards
+// output, so the horizon of the earlier generation no longer vouches for its positions.
+func (b *basis) mayHaveRewound(from, to uint32) bool {
+	return from < to && (b.Journal.Generation < to || b.Journal.RewoundBy > from)
 }
 
 // continuedMark returns the mark of an earlier generation from which that of a lineage has continued, or zero.

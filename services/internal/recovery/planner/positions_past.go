@@ -67,10 +67,10 @@ func (p *pastStates) inheritedPosition(ctx context.Context, group string) (*repl
 	if p.horizon == earliestHorizon { // The search would find nothing.
 		return nil, nil
 	}
-	if generation := p.shard.Lineage.Generation(); p.Journal.Generation < generation || p.Journal.RewoundBy >= generation {
-		return nil, nil // The cluster may have begun with a snapshot, whose positions precede those of that mark.
-	}
 	mark := p.shard.continuedMark(p.shard.Lineage)
+	if p.mayHaveRewound(mark.Lineage.Generation(), p.shard.Lineage.Generation()) {
+		return nil, nil
+	}
 	state, err := p.state(ctx, mark)
 	if err != nil {
 		return nil, err
@@ -80,6 +80,17 @@ func (p *pastStates) inheritedPosition(ctx context.Context, group string) (*repl
 		return nil, nil
 	}
 	return found, nil
+}
+
+// startBefore returns an offset below which the shard was trimmed before a group existed. It uses the states that
+// the search for the group's position has read.
+func (p *pastStates) startBefore(group string) (start meta.Offset) {
+	for _, state := range p.states {
+		if state != nil && positionIn(state, group) == nil {
+			start = max(start, state.StartOffset())
+		}
+	}
+	return start
 }
 
 func positionIn(state *replica.State, group string) *replica.Position {

@@ -29,7 +29,7 @@ func unexported(captured *participant.State) string {
 func (c *checker) findTorn(ctx context.Context, sh *Shard) error {
 	// After a loss, which the round before has found, no snapshot is atomic.
 	atomic := c.Snapshot != nil && !c.Snapshot.NotAtomic && (c.opts.Known == nil || len(c.opts.Known.Losses) == 0)
-	captured := atomic && sh.Captured != nil && sh.Chosen == markOf(*sh.Captured) && sh.tail == nil
+	captured := atomic && sh.Captured != nil && sh.Chosen == markOf(*sh.Captured) && sh.tail == nil && (c.Exact || sh.Changed == nil)
 	if !c.transactions || !c.opts.Goal.restores() || sh.Mark == 0 || sh.Of.Stream.Internal() || captured && c.Exact {
 		return nil
 	}

@@ -57,6 +57,21 @@ func (b *billing) deleteSnapshotsBefore(newest string) {
 	})
 }
 
+func (b *billing) hibernateOnlyOrders() {
+	for !b.Hibernates(b.orders) {
+		b.Append(b.invoices, "an invoice that keeps its shard awake")
+		b.Advance(10 * time.Second)
+	}
+}
+
+func deleteManifestsExcept(c *nodetest.Cluster, stream string, kept []string) {
+	lost := slices.DeleteFunc(c.Keys("manifests/"+stream+"/"), func(key string) bool { return slices.Contains(kept, key) })
+	if len(lost) == 0 {
+		c.T.Fatalf("%s has no other manifest", stream)
+	}
+	c.Must(c.Bucket.Delete(c.Context(), lost))
+}
+
 func (b *billing) want(t *testing.T, position uint64) {
 	t.Helper()
 	got, invoices := b.Position(b.orders, "billing"), len(b.Read(b.invoices, 0))
@@ -137,10 +152,7 @@ func TestRestoreSetsBackAGroupWhoseShardHibernates(t *testing.T) {
 
 				b.Append(b.invoices, "an invoice that is never archived")
 				b.Commit(b.orders, "billing", 4)
-				for !b.Hibernates(b.orders) {
-					b.Append(b.invoices, "another, which keeps its shard awake")
-					b.Advance(10 * time.Second)
-				}
+				b.hibernateOnlyOrders()
 				b.Must(journal.Checkpoint(b.Context(), b.Any().Catalog, b.Any().Store))
 				if test.wakeAgain {
 					b.Archive(b.orders, "order")
@@ -186,12 +198,59 @@ func TestRestoreSetsBackAGroupOfAnUndeletedStreamWithoutNewRecords(t *testing.T)
 
 		b.Append(b.invoices, "an invoice that is never archived")
 		b.Commit(b.orders, "billing", 4)
-		for !b.Hibernates(b.orders) {
-			b.Append(b.invoices, "another, which keeps its shard awake")
-			b.Advance(10 * time.Second)
-		}
+		b.hibernateOnlyOrders()
 		b.crashAndRestore()
 		b.want(t, 3)
+	})
+}
+
+// A cluster may die after the upload of a segment and before that of its manifest.
+func TestRestoreSetsBackAPositionFromASegmentWithoutAManifest(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--shared-below=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		b := newBilling(c)
+		b.process(3)
+		b.Snapshot()
+		b.Archive(b.invoices, "an upload that the snapshot has asked for")
+		captured := b.Keys("manifests/shop/orders/")
+		b.process(4)
+		b.Archive(b.orders, "the segment has the position")
+		b.Kill()
+		deleteManifestsExcept(c, "shop/orders", captured)
+		b.crashAndRestore()
+		b.want(t, 3)
+		if got := len(b.Read(b.orders, 0)); got != 8 {
+			t.Errorf("%d orders are restored, want all 8", got)
+		}
+	})
+}
+
+func TestRestoreNamesAGroupWhoseRecordsWereTrimmedBeforeAnyUpload(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--hibernate-after=1m"}}, func(t *testing.T, c *nodetest.Cluster) {
+		b := newBilling(c)
+		b.process(4)
+		_, err := b.Any().Broker.Trim(b.Context(), b.orders, 4)
+		b.Must(err)
+		b.hibernateOnlyOrders()
+		if notices := b.crashAndRestore(); !strings.Contains(notices, "group billing may skip records") {
+			t.Errorf("the notices are %q, want the group named", notices)
+		}
+	})
+}
+
+func TestRestoreDoesNotWarnOfATrimThatPrecedesTheGroup(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		b := newBilling(c)
+		b.Append(b.orders, "old", "old")
+		_, err := b.Any().Broker.Trim(b.Context(), b.orders, 2)
+		b.Must(err)
+		b.Archive(b.orders, "order")
+		b.Advance(11 * time.Minute)
+		b.Append(b.invoices, "an invoice that is never archived")
+		b.Commit(b.orders, "billing", 3)
+		b.Archive(b.orders, "the upload has the position")
+		if notices := b.crashAndRestore(); !strings.Contains(notices, "from offset 3 to 2") || strings.Contains(notices, "may skip") {
+			t.Errorf("the notices are %q, want the group set back without a warning", notices)
+		}
 	})
 }
 

@@ -16,28 +16,49 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
-// The input's leader is slow, so the snapshot captures it after the output.
+// snapshotBusyPipeline takes a snapshot in which the input's leader is slow, so that it is captured after the output.
+func snapshotBusyPipeline(c *nodetest.Cluster) (input, output meta.ShardID, id string) {
+	input, output = c.LedBy(c.Nodes[1], "t/input"), c.LedBy(c.Nodes[2], "t/output")
+	c.Append(input, slices.Repeat([]string{"in"}, 200)...)
+	c.Nodes[1].Faults.Inject(fault.Fault{Op: fault.Put, Delay: time.Second, Times: -1})
+	taken := make(chan string, 1)
+	for done := uint64(1); len(taken) == 0; done++ {
+		c.Append(output, "out")
+		c.Commit(input, "pipeline", done)
+		switch done {
+		case 3:
+			go c.Archive(input, "in") // The capture has to wait for this upload.
+		case 5:
+			go func() { taken <- c.Snapshot() }()
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return input, output, <-taken
+}
+
 func TestAPositionIsNeverAheadOfItsOutput(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
-		input, output := c.LedBy(c.Nodes[1], "t/input"), c.LedBy(c.Nodes[2], "t/output")
-		c.Append(input, slices.Repeat([]string{"in"}, 200)...)
-		c.Nodes[1].Faults.Inject(fault.Fault{Op: fault.Put, Delay: time.Second, Times: -1})
-		taken := make(chan string, 1)
-		for done := uint64(1); len(taken) == 0; done++ {
-			c.Append(output, "out")
-			c.Commit(input, "pipeline", done)
-			switch done {
-			case 3:
-				go c.Archive(input, "in") // The capture has to wait for this upload.
-			case 5:
-				go func() { taken <- c.Snapshot() }()
-			}
-			time.Sleep(100 * time.Millisecond)
-		}
+		input, output, id := snapshotBusyPipeline(c)
 		c.Kill()
-		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: <-taken})
+		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: id})
 		if position, written := c.Position(input, "pipeline"), uint64(len(c.Read(output, 0))); position < 5 || position > written {
 			t.Errorf("the position is %d, want 5 to %d, the number of output records", position, written)
+		}
+	})
+}
+
+func TestALostManifestDoesNotUndoTheReturnToASnapshot(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--shared-below=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		input, output, id := snapshotBusyPipeline(c)
+		c.Advance(11 * time.Minute)
+		c.Kill()
+		before := c.Keys("manifests/t/input/")
+		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: id})
+		c.Kill()
+		deleteManifestsExcept(c, "t/input", before)
+		c, _ = c.Restored(c.Bucket, restore.Options{AcceptLoss: true})
+		if position, written := c.Position(input, "pipeline"), uint64(len(c.Read(output, 0))); position > written {
+			t.Errorf("the position is %d, want at most %d, the number of output records", position, written)
 		}
 	})
 }
