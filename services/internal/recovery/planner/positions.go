@@ -210,7 +210,11 @@ func (p *Plan) reportGroups(sh *Shard) {
 		}
 		if g.MaySkip {
 			p.reportSkipping(g, where)
-		} else if p.repeating++; p.repeating <= noticesShown {
+		}
+		if g.To == g.From {
+			continue
+		}
+		if p.repeating++; p.repeating <= noticesShown {
 			p.note("group %s returns from offset %d to %d in %s, because the output of its later work may be lost", g.Group, g.From, g.To, where)
 		}
 	}

@@ -67,10 +67,10 @@ func (p *pastStates) inheritedPosition(ctx context.Context, group string) (*repl
 	if p.horizon == earliestHorizon { // The search would find nothing.
 		return nil, nil
 	}
-	mark := p.shard.continuedMark(p.shard.Lineage)
-	if p.mayHaveRewound(mark.Lineage.Generation(), p.shard.Lineage.Generation()) {
+	if generation := p.shard.Lineage.Generation(); p.mayHaveRewound(generation-1, generation) {
 		return nil, nil
 	}
+	mark := p.shard.continuedMark(p.shard.Lineage)
 	state, err := p.state(ctx, mark)
 	if err != nil {
 		return nil, err
@@ -118,6 +118,7 @@ func (p *pastStates) safeState(ctx context.Context) (mark tiering.ManifestID, st
 		state, err = p.state(ctx, mark)
 	case len(progress.State) > 0:
 		state, err = replica.DecodeState(progress.State)
+		p.states[mark] = state
 	}
 	return mark, state, err
 }

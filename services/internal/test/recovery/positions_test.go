@@ -237,6 +237,19 @@ func TestRestoreNamesAGroupWhoseRecordsWereTrimmedBeforeAnyUpload(t *testing.T) 
 	})
 }
 
+func TestRestoreSaysHowFarAGroupReturnsThatMayAlsoSkip(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		b := newBilling(c)
+		b.process(4)
+		_, err := b.Any().Broker.Trim(b.Context(), b.orders, 2)
+		b.Must(err)
+		b.Archive(b.orders, "the upload has the position")
+		if notices := b.crashAndRestore(); !strings.Contains(notices, "may skip records") || !strings.Contains(notices, "from offset 4 to 2") {
+			t.Errorf("the notices are %q, want both the warning and the new position", notices)
+		}
+	})
+}
+
 func TestRestoreDoesNotWarnOfATrimThatPrecedesTheGroup(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		b := newBilling(c)
