@@ -19,38 +19,40 @@ import (
 // Rows: W5. What nothing needs leaves; what is needed stays, whatever is
 // checkpointed; a tiny tail pins no file.
 func TestW5_FilesAreRecycledWhenNothingNeedsThem(t *testing.T) {
-	r := open(t, testOptions(vfstest.NewMem(1)))
-	big, tiny := r.bind(1), r.bind(2)
-	r.add(tiny, 1, 100)
-	for i := range 300 {
-		r.must(r.put(soon(t), big, 3000))
-		if i%7 == 6 {
-			_, end := r.log.Bounds(big)
-			r.log.Drop(big, end-3)
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, testOptions(vfstest.NewMem(1)))
+		big, tiny := r.bind(1), r.bind(2)
+		r.add(tiny, 1, 100)
+		for i := range 300 {
+			r.must(r.put(soon(t), big, 3000))
+			if i%7 == 6 {
+				_, end := r.log.Bounds(big)
+				r.log.Drop(big, end-3)
+				r.must(r.checkpoint())
+			}
+			if st := r.log.Status(); st.Bytes > st.Budget {
+				t.Fatalf("%d bytes on disk, the budget is %d", st.Bytes, st.Budget)
+			}
+		}
+		r.must(r.readAll())
+		if st := r.log.Status(); st.Used > 4*fileSize {
+			t.Errorf("%d bytes in use for %d live: %+v", st.Used, st.Live, st)
+		}
+		r = r.reopen(false)
+		// Nothing is dropped now: nothing leaves.
+		for range 100 {
+			r.must(r.put(soon(t), big, 3000))
+		}
+		start, _ := r.log.Bounds(big)
+		for range 3 {
 			r.must(r.checkpoint())
 		}
-		if st := r.log.Status(); st.Bytes > st.Budget {
-			t.Fatalf("%d bytes on disk, the budget is %d", st.Bytes, st.Budget)
+		if again, _ := r.log.Bounds(big); again != start {
+			t.Errorf("the log starts at %d: want %d", again, start)
 		}
-	}
-	r.must(r.readAll())
-	if st := r.log.Status(); st.Used > 4*fileSize {
-		t.Errorf("%d bytes in use for %d live: %+v", st.Used, st.Live, st)
-	}
-	r = r.reopen(false)
-	// Nothing is dropped now: nothing leaves.
-	for range 100 {
-		r.must(r.put(soon(t), big, 3000))
-	}
-	start, _ := r.log.Bounds(big)
-	for range 3 {
-		r.must(r.checkpoint())
-	}
-	if again, _ := r.log.Bounds(big); again != start {
-		t.Errorf("the log starts at %d: want %d", again, start)
-	}
-	r.must(r.readAll())
-	r.reopen(true)
+		r.must(r.readAll())
+		r.reopen(true)
+	})
 }
 
 // withheld makes each step of a checkpoint fail once, and sees that what comes
@@ -65,7 +67,9 @@ func withheld(t *testing.T, twins Twins) (steps int, err error) {
 		{"/superblock", vfstest.OpCreate}, {"/superblock", vfstest.OpWrite}, {"/superblock", vfstest.OpSync}, {"/superblock", vfstest.OpRename},
 	} {
 		steps++
-		if err := withheldAt(t, twins, vfstest.Rule{Kind: at.kind, Match: func(op vfstest.Op) bool { return strings.Contains(op.Path, at.path) }}); err != nil {
+		rule := vfstest.Rule{Kind: at.kind, Match: func(op vfstest.Op) bool { return strings.Contains(op.Path, at.path) }}
+		synctest.Test(t, func(t *testing.T) { err = withheldAt(t, twins, rule) })
+		if err != nil {
 			return steps, fmt.Errorf("%s of %s fails: %w", at.kind, at.path, err)
 		}
 	}

@@ -266,10 +266,15 @@ func TestE10_RelativePathOnARealDisk(t *testing.T) {
 // Rows: E9. A file of 8 GiB, and frames that claim much, cost no memory.
 func TestE9_SparseFilesAreBounded(t *testing.T) {
 	mem := vfstest.NewMem(1)
-	r := open(t, testOptions(mem))
-	n := r.bind(1)
-	r.add(n, 1, 100)
-	r.log.Kill()
+	var r *rig
+	var n ShardNumber
+	synctest.Test(t, func(t *testing.T) { // No time passes, so no later header covers the entry that is torn below.
+		r = open(t, testOptions(mem))
+		n = r.bind(1)
+		r.add(n, 1, 100)
+		r.log.Kill()
+	})
+	r.t = t
 	f, err := mem.Create("data/wal/00000099.log")
 	r.must(err)
 	r.must(f.Truncate(8 << 30))

@@ -225,77 +225,81 @@ func TestW1_UnsyncedGroupIsCutAtItsFirstBadFrame(t *testing.T) {
 // standing where a frame or a group could start, must not be taken for one.
 // Scenario: B03.
 func TestW1_ImitatedFramesNeverVerify(t *testing.T) {
-	mem := vfstest.NewMem(1)
-	r := open(t, testOptions(mem))
-	n := r.bind(1)
-	r.add(n, 1, 200)
-	first := facts(t, mem, FactGroup)[0]
-	f, err := mem.OpenRead(path.Join(testDir, first.File))
-	if err != nil {
-		t.Fatal(err)
-	}
-	block := make([]byte, frame.Block)
-	if _, err := f.ReadAt(block, first.Offset); err != nil {
-		t.Fatal(err)
-	}
-	f.Close()
-	// The copies repeat at every distance, so that one stands at each alignment.
-	lsn := r.next[n]
-	r.must(r.write(n, Record{Kind: Entry, Entry: entryAt(lsn, bytes.Repeat(append(block, block[frame.GroupSize:]...), 3))}))
-	r.log.Kill()
-	all := entryFrames(t, mem, n)
-	torn := all[len(all)-1]
-	for cut := int64(0); cut < torn.Bytes; cut += 37 {
-		disk := mem.CrashClone(vfstest.CrashOptions{})
-		change(t, disk, torn.File, torn.Offset+cut, func(b []byte) { b[0]++ }, 1)
-		d := &damage{t: t, fs: disk}
-		opts := r.opts
-		opts.FS = disk
-		got, err := tryOpen(t, opts)
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(1)
+		r := open(t, testOptions(mem))
+		n := r.bind(1)
+		r.add(n, 1, 200)
+		first := facts(t, mem, FactGroup)[0]
+		f, err := mem.OpenRead(path.Join(testDir, first.File))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if k := len(got.fold.shard(n).Sums); k != 1 {
-			t.Fatalf("flipped byte %d: %d entries, want 1", cut, k)
+		block := make([]byte, frame.Block)
+		if _, err := f.ReadAt(block, first.Offset); err != nil {
+			t.Fatal(err)
 		}
-		got.log.Kill()
-		_ = d
-	}
+		f.Close()
+		// The copies repeat at every distance, so that one stands at each alignment.
+		lsn := r.next[n]
+		r.must(r.write(n, Record{Kind: Entry, Entry: entryAt(lsn, bytes.Repeat(append(block, block[frame.GroupSize:]...), 3))}))
+		r.log.Kill()
+		all := entryFrames(t, mem, n)
+		torn := all[len(all)-1]
+		for cut := int64(0); cut < torn.Bytes; cut += 37 {
+			disk := mem.CrashClone(vfstest.CrashOptions{})
+			change(t, disk, torn.File, torn.Offset+cut, func(b []byte) { b[0]++ }, 1)
+			d := &damage{t: t, fs: disk}
+			opts := r.opts
+			opts.FS = disk
+			got, err := tryOpen(t, opts)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if k := len(got.fold.shard(n).Sums); k != 1 {
+				t.Fatalf("flipped byte %d: %d entries, want 1", cut, k)
+			}
+			got.log.Kill()
+			_ = d
+		}
+	})
 }
 
 // Scenario: B03. Frames that an earlier life of the file left lie right behind a
 // tear, and a gap that an earlier recovery left is legal.
 func TestW3_RecycledFramesBehindATearAreNotAdopted(t *testing.T) {
-	mem := vfstest.NewMem(1)
-	r := open(t, smallOptions(mem))
-	n := r.bind(1)
-	for i := range 60 {
-		release, err := r.log.Reserve(soon(t), 3000)
-		r.must(err)
-		r.add(n, 1, 3000)
-		release()
-		_, end := r.log.Bounds(n)
-		r.log.Drop(n, end)
-		if i%5 == 0 {
-			r.must(r.checkpoint())
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(1)
+		r := open(t, smallOptions(mem))
+		n := r.bind(1)
+		for i := range 60 {
+			release, err := r.log.Reserve(soon(t), 3000)
+			r.must(err)
+			r.add(n, 1, 3000)
+			release()
+			_, end := r.log.Bounds(n)
+			r.log.Drop(n, end)
+			if i%5 == 0 {
+				r.must(r.checkpoint())
+			}
 		}
-	}
-	for range 5 {
-		r.log.Kill()
-		all := entryFrames(t, mem, n)
-		last := slices.MaxFunc(all, func(a, b Fact) int { return int(a.Position) - int(b.Position) })
-		want := len(r.fold.shard(n).Sums) - 1
-		flip(t, mem, last.File, last.Offset+100)
-		r = open(t, r.opts)
-		if got := len(r.fold.shard(n).Sums); got != want {
-			t.Fatalf("%d entries: want %d", got, want)
+		for range 5 {
+			r.log.Kill()
+			all := entryFrames(t, mem, n)
+			last := slices.MaxFunc(all, func(a, b Fact) int { return int(a.Position) - int(b.Position) })
+			want := len(r.fold.shard(n).Sums) - 1
+			flip(t, mem, last.File, last.Offset+100)
+			r = open(t, r.opts)
+			if got := len(r.fold.shard(n).Sums); got != want {
+				t.Fatalf("%d entries: want %d", got, want)
+			}
+			r.must(r.readAll())
+			// Two groups, of which the second is torn next time round.
+			r.add(n, 1, 3000)
+			r.add(n, 1, 3000)
+			r.must(r.readAll())
 		}
-		r.must(r.readAll())
-		// Two groups, of which the second is torn next time round.
-		r.add(n, 1, 3000)
-		r.add(n, 1, 3000)
-		r.must(r.readAll())
-	}
+	})
 }
 
 // Rows: E1. Junk behind the end is cut durably: what counts is the second reopening.
