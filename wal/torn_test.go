@@ -239,7 +239,7 @@ func TestW1_ImitatedFramesNeverVerify(t *testing.T) {
 		if _, err := f.ReadAt(block, first.Offset); err != nil {
 			t.Fatal(err)
 		}
-		f.Close()
+		r.must(f.Close())
 		// The copies repeat at every distance, so that one stands at each alignment.
 		lsn := r.next[n]
 		r.must(r.write(n, Record{Kind: Entry, Entry: entryAt(lsn, bytes.Repeat(append(block, block[frame.GroupSize:]...), 3))}))
