@@ -23,6 +23,7 @@ type shard struct {
 	end     meta.LSN // after the last local entry
 	extents []Extent // by LSN, without overlap
 	live    int64    // their bytes
+	cached  []*block // by LSN, without overlap
 
 	forgotten bool     // a Forget is queued
 	known     bool     // its bind record is applied, or the checkpoint names it
@@ -54,6 +55,7 @@ type index struct {
 	last     ShardNumber                     // the highest number ever given
 	files    []*logFile                      // that hold something, by position
 	dropped  map[ShardNumber][]droppedExtent // by LSN
+	cache    cache
 	// copyIsAppend is the twin CopyIsAppend.
 	copyIsAppend bool
 }
@@ -239,6 +241,7 @@ func (x *index) release(s *shard, e *Extent) {
 
 // truncate drops every entry above an LSN.
 func (x *index) truncate(s *shard, keep meta.LSN) {
+	x.cache.removeFrom(s, keep+1)
 	i := s.find(keep + 1)
 	if i < len(s.extents) && s.extents[i].First <= keep {
 		s.extents[i].Next = keep + 1
@@ -259,6 +262,7 @@ func (x *index) drop(s *shard, below meta.LSN) {
 		return
 	}
 	x.remember(s, below)
+	x.cache.removeBelow(s, below)
 	i := s.find(below)
 	for j := range i {
 		x.release(s, &s.extents[j])
@@ -271,6 +275,7 @@ func (x *index) drop(s *shard, below meta.LSN) {
 }
 
 func (x *index) clear(s *shard) {
+	x.cache.removeFrom(s, 0)
 	for i := range s.extents {
 		x.release(s, &s.extents[i])
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/wal/frame"
 )
 
@@ -99,10 +100,12 @@ func (w *writer) place(s *shard, r *Record) error {
 	at := w.begin()
 	p := placed{kind: frame.Kind(r.Kind), position: w.start + Position(at.at), size: frame.HeaderSize + body, lsn: r.LSN}
 	var sum uint32
+	var appended *entry.Entry
 	switch r.Kind {
 	case Entry:
 		sum = w.addEntry(&r.Entry)
 		p.header = r.Entry.Header
+		appended = &r.Entry
 	case Truncate:
 		w.addNumber(uint64(r.LSN))
 		sum = frame.Sum(w.body(at))
@@ -115,7 +118,7 @@ func (w *writer) place(s *shard, r *Record) error {
 		sum = frame.Sum(w.body(at))
 	}
 	w.seal(at, p.kind, s, sum)
-	w.ops = append(w.ops, op{shard: s, placed: p})
+	w.ops = append(w.ops, op{shard: s, placed: p, entry: appended})
 	return nil
 }
 

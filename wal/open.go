@@ -48,6 +48,7 @@ func Open(ctx context.Context, opts Options) (*Log, error) {
 	f.fs, f.dir, f.rand, f.size, f.skipDirSync = opts.FS, path.Join(opts.Dir, walDir), opts.Rand, opts.FileSize, opts.Twins.NoDirSync
 	f.makeRoom = opts.MakeRoom
 	l.index, l.changed = newIndex(), make(chan struct{})
+	l.index.cache.account = l.opts.Cache
 	l.index.copyIsAppend = opts.Twins.CopyIsAppend
 	l.writer.l, l.writer.hands = l, make(chan struct{}, 1)
 	l.writer.hands <- struct{}{}

@@ -59,6 +59,9 @@ type Options struct {
 	// not call back. Default: nobody is asked.
 	MakeRoom func(bytes uint64)
 
+	// Cache is charged for the small entries that are kept in memory. Default: none are kept.
+	Cache Account
+
 	BootID     string // of the kernel; empty means unknown
 	WitnessDir string // a folder outside this disk that a reboot empties; empty means none
 

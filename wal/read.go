@@ -116,6 +116,8 @@ type Cursor struct {
 	// WholeExtents ends a read before an extent that fits only in part, unless that is its first.
 	// The result may be up to 128 KiB shorter, but a sequential reader reads no byte twice.
 	WholeExtents bool
+	// Cache keeps the scattered entries that are read from the files, for other readers.
+	Cache bool
 
 	lsn meta.LSN // the last entry that was returned
 	at  Position // and the place of its frame then
@@ -137,7 +139,7 @@ func (c *Cursor) narrow(e *Extent) {
 }
 
 // Read returns whole entries of a shard from an LSN on: at least one if there is
-// one, and then up to about most bytes. Payloads are the caller's. An LSN at the
+// one, and then up to about most bytes. Payloads must not be changed. An LSN at the
 // end gives none. Below the start, above the end, and for a shard that isn't
 // known the error is [ErrNotLocal]; bytes that don't verify are a
 // [meta.ErrCorrupt] with file and position. Entries are readable once they are
@@ -148,14 +150,14 @@ func (l *Log) Read(n ShardNumber, from meta.LSN, most int) ([]entry.Entry, error
 
 // ReadOn is [Log.Read] for a reader that goes on where its last call ended.
 func (l *Log) ReadOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
-	entries, err := l.readOn(n, from, most, c)
+	entries, err := l.readThrough(n, from, most, c)
 	if err != nil && !errors.Is(err, ErrNotLocal) {
 		err = l.damaged(n, err)
 	}
 	return entries, err
 }
 
-// readOn is [Log.ReadOn] without the event. Corruption is believed only when a second
+// readOn reads the files and raises no event. Corruption is believed only when a second
 // attempt meets it too: the entries may have been dropped and erased during the first.
 func (l *Log) readOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
 	entries, err := l.readOnce(n, from, most, c)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/wal/frame"
 )
 
@@ -80,6 +81,7 @@ type op struct {
 	shard   *shard
 	section *section // capture the shard here; else a frame
 	placed  placed
+	entry   *entry.Entry // of a frame that appends one
 }
 
 // run writes until the log is closed, killed or poisoned.
@@ -351,6 +353,9 @@ func (w *writer) acknowledge(up *laidOut) error {
 		if _, err := l.index.apply(o.shard, o.placed); err != nil {
 			l.mu.Unlock()
 			return err
+		}
+		if o.entry != nil {
+			l.index.cache.append(o.shard, o.entry)
 		}
 	}
 	for _, wr := range w.order[w.done:up.writes] {

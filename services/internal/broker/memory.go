@@ -51,6 +51,7 @@ func (g *memoryGuard) start(b *Broker) {
 		Name: "varve_memory_used_ratio", Help: "The live heap as a fraction of its limit.",
 	}, func() float64 { return math.Float64frombits(g.ratio.Load()) }))
 	g.accounts = b.opts.Memory
+	g.accounts.Account(memory.LogCache).ShrinkWith(b.log.ShrinkCache)
 	if g.heap = b.opts.Heap; g.heap != nil {
 		b.opts.Group.Go("memory", job.Periodic{Name: job.Memory, Pass: g.measure, Next: g.interval}.Run)
 	}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -8,9 +9,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
 	"github.com/varve-io/varve/services/internal/storage/repair"
 	"github.com/varve-io/varve/wal"
 )
+
+// defaultLogCache is the size of the log's cache in a broker without a table of memory.
+const defaultLogCache = 32 << 20
 
 // openLog opens and replays the log. Corruption that cannot be pinned on one shard may have
 // destroyed any entry or promise. If the other brokers can replace every replica here, the
@@ -18,6 +23,7 @@ import (
 func (b *Broker) openLog(ctx context.Context) (*wal.Log, *replay, error) {
 	o := b.opts.Log
 	o.Events = b.logEvents()
+	o.Cache = cmp.Or(b.opts.Memory.Account(memory.LogCache), memory.NewAccount(defaultLogCache))
 	open := func() (*wal.Log, *replay, error) {
 		found := &replay{shards: map[wal.ShardNumber]*recovered{}}
 		o.Replay = found

@@ -23,6 +23,7 @@ type logReader struct {
 
 func (r *logReader) init(log Log, pool *batch.Pool) {
 	r.log, r.buffers.Pool, r.cursor.WholeExtents = log, pool, true
+	r.cursor.Cache = true
 	r.cursor.Room = func(n int) []byte {
 		b := r.buffers.Get(n)
 		r.held += cap(b)

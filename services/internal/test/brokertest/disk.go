@@ -49,6 +49,13 @@ func Corrupt(t *testing.T, disk vfs.FS, text string) {
 	}
 }
 
+// CorruptRunning is [Corrupt] for a broker that may be running. It empties the log's cache, which would hide the corruption.
+func CorruptRunning(t *testing.T, n *nodetest.Node, text string) {
+	t.Helper()
+	Corrupt(t, n.Disk, text)
+	n.Broker.Log().ShrinkCache(0)
+}
+
 // FlipFact flips a bit in the last but two of the frames or groups of a node's log, or in
 // its checkpoint.
 func FlipFact(t *testing.T, disk vfs.FS, kind wal.FactKind, at int64) {
@@ -79,6 +86,7 @@ func FlipFact(t *testing.T, disk vfs.FS, kind wal.FactKind, at int64) {
 
 // ReadLocally makes a broker read its log of a shard, as a copy forward does.
 func ReadLocally(b *broker.Broker, id meta.ShardID) {
+	b.Log().ShrinkCache(0)
 	for lsn := meta.LSN(1); lsn < 20; lsn++ {
 		_, _ = b.Log().Read(b.Number(id), lsn, 1) // the broker hears of errors
 	}

@@ -349,6 +349,7 @@ func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
 		n.Append(sound, "0")
 		brokertest.Numbered(n.Append, corrupt)
 		brokertest.FlipFact(t, n.Disk, wal.FactFrame, 100)
+		n.Broker.Log().ShrinkCache(0)
 		time.Sleep(2 * brokertest.SliceAge)
 		brokertest.WantArchived(t, n, sound)
 		if v := brokertest.ViewOf(t, n, corrupt); v.Marks != 0 || v.Archived == 0 || v.Archived >= v.Next {

@@ -175,7 +175,7 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 				if how != "running" {
 					n.Kill()
 				}
-				brokertest.Corrupt(t, n.Disk, "record-5.")
+				brokertest.CorruptRunning(t, n, "record-5.")
 				if how == "killed with a new storage id" {
 					if err := n.Disk.Remove(n.Data() + "/run-state"); err != nil {
 						t.Fatal(err)

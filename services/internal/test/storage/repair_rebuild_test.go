@@ -77,7 +77,7 @@ func TestCorruptLeaderResigns(t *testing.T) {
 				values := brokertest.Numbered(c.Append, id)
 				time.Sleep(5 * time.Second) // the entries leave the leader's memory
 				leader, follower, _ := brokertest.Roles(t, c, id)
-				brokertest.Corrupt(t, leader.Disk, "record-5.")
+				brokertest.CorruptRunning(t, leader, "record-5.")
 				awaitRebuilt(t, c, id, append(values, meet(t, c, id, follower)...))
 			})
 		})

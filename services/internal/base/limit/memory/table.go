@@ -42,6 +42,7 @@ const (
 	Feeds           // Copies on their way to a feed.
 	Compaction      // The keys of compactions. With less memory, a compaction makes more passes.
 	TableCache      // Recently used values of tables.
+	LogCache        // Small entries of the log.
 	uses
 )
 
@@ -91,7 +92,8 @@ var rules = [uses]rule{
 	Pushes:          {name: "pushes", kind: work, share: 2, divisor: 8, most: 512 * mib, unknown: 512 * mib},
 	Feeds:           {name: "feeds", kind: work, share: 1, divisor: 8, most: 64 * mib, unknown: 64 * mib},
 	Compaction:      {name: "compaction", kind: work, share: 2, divisor: 8, most: 128 * mib, unknown: 128 * mib},
-	TableCache:      {name: "table_cache", kind: cache, share: 2, divisor: 2, most: 64 * mib, unknown: 64 * mib},
+	TableCache:      {name: "table_cache", kind: cache, share: 1, divisor: 2, most: 64 * mib, unknown: 64 * mib},
+	LogCache:        {name: "log_cache", kind: cache, share: 1, divisor: 16, most: 32 * mib, unknown: 32 * mib},
 }
 
 // String returns the name of the row in the metrics and the manual.
