@@ -9,6 +9,9 @@ const (
 	// FeatureTypedQueueCalls makes brokers call the shards of queues with a message for each operation.
 	// Release 0.5.0 does not serve that call.
 	FeatureTypedQueueCalls = "typed-queue-calls"
+	// FeatureReplicaReads lets a follower ask its leader for the commit mark, and then serve a read itself.
+	// Release 0.5.0 does not answer that message.
+	FeatureReplicaReads = "replica-reads"
 )
 
 // The features of the baseline that say what the bucket of an earlier release holds. Only its readers ask for them.
@@ -27,7 +30,7 @@ const feedSourceLevel uint16 = 5
 // migrationLevel is the format level of the rows for a move from Kafka, and of group scopes.
 const migrationLevel uint16 = 5
 
-// safeDefaultsLevel is the format level of [FeatureSafeDefaults] and [FeatureTypedQueueCalls].
+// safeDefaultsLevel is the format level of [FeatureSafeDefaults] and the other features above the baseline.
 const safeDefaultsLevel uint16 = 6
 
 // LatestLevel is the format level of a cluster that has all features of this program.
@@ -48,7 +51,7 @@ func KnownFeatures() map[string]uint16 {
 			"feed-sources", "group-scopes", "job-ids", "migration", "paged-catalog",
 			"push-headers", "queue-filters", "queue-index", "topic-settings",
 		},
-		6: {FeatureSafeDefaults, FeatureTypedQueueCalls},
+		6: {FeatureReplicaReads, FeatureSafeDefaults, FeatureTypedQueueCalls},
 	} {
 		for _, name := range names {
 			features[name] = level

@@ -37,26 +37,27 @@ type Broker struct {
 	boot     meta.BootNonce
 	began    time.Time // the origin of every moment
 
-	shards      shardTable
-	facts       factsTable
-	busy        busy
-	watch       catalogWatch
-	inbox       inbox
-	outbox      outbox
-	placer      placer
-	connections connections
-	evictor     evictor
-	departures  departures
-	wakes       *job.Queue
-	pushes      pushWatch
-	memory      memoryGuard
-	logWatch    logWatch
-	traffic     traffic
-	observer    atomic.Pointer[Observer]
-	feeds       atomic.Pointer[feed.Service]
-	lateMarkers atomic.Int64 // See admitMarker.
-	lastCommit  atomic.Int64 // See [Horizon.LastCommit].
-	recorded    atomic.Pointer[RecordedHorizon]
+	shards        shardTable
+	facts         factsTable
+	busy          busy
+	watch         catalogWatch
+	inbox         inbox
+	outbox        outbox
+	commitQueries commitQueries
+	placer        placer
+	connections   connections
+	evictor       evictor
+	departures    departures
+	wakes         *job.Queue
+	pushes        pushWatch
+	memory        memoryGuard
+	logWatch      logWatch
+	traffic       traffic
+	observer      atomic.Pointer[Observer]
+	feeds         atomic.Pointer[feed.Service]
+	lateMarkers   atomic.Int64 // See admitMarker.
+	lastCommit    atomic.Int64 // See [Horizon.LastCommit].
+	recorded      atomic.Pointer[RecordedHorizon]
 
 	writes  sync.Pool     // of *queued
 	scratch sync.Pool     // of *replica.Scratch
@@ -106,7 +107,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	b.self = meta.Member{Broker: opts.Log.Broker, Storage: id.Storage}
 	b.descends, b.boot = id.DescendsFrom, id.Boot
 	b.build(b)
-	b.cores = replica.Config{Self: b.self, Boot: b.boot, Limits: replica.Limits{Flow: flow}, Twins: opts.Twins.Cores}.Prepare()
+	b.cores = replica.Config{Self: b.self, Boot: b.boot, Limits: replica.Limits{HoldCommit: true}, Twins: opts.Twins.Cores}.Prepare()
 	if !id.Kept && !id.Predecessor.IsZero() {
 		opts.Logger.Warn("this data directory has a new storage id because it may have lost unsynced writes", "storage", id.Storage.String(), "before", id.Predecessor.String(), "why", id.Why)
 	}

@@ -58,11 +58,10 @@ type sent struct {
 }
 
 const (
-	letterBytes             = 1 << 20 // of entries that one message carries, but for a single larger one
-	recentBytes             = 8 << 20 // of durable entries that are kept for slow copies; more come from the log
-	flow        meta.Micros = 10_000  // replica.Limits.Flow
-	shortGap                = 100 * time.Millisecond
-	longGap                 = 5 * time.Second
+	letterBytes = 1 << 20 // of entries that one message carries, but for a single larger one
+	recentBytes = 8 << 20 // of durable entries that are kept for slow copies; more come from the log
+	shortGap    = 100 * time.Millisecond
+	longGap     = 5 * time.Second
 )
 
 // company makes room for the shard's copies elsewhere. s.mu is held.
@@ -258,6 +257,13 @@ func (s *shard) tick(hurry bool) {
 		return
 	}
 	s.watchTime()
+}
+
+// tickSoon ends the back-off that a silent replica has caused, so that a commit mark is not held for long. s.mu is held.
+func (s *shard) tickSoon() {
+	if o := s.others; o != nil && s.serving.Load() {
+		o.due = min(o.due, s.b.moment()+moment(2*shortGap))
+	}
 }
 
 // watchTime has the clock tick for the shard while it waits for others. s.mu is held.

@@ -57,6 +57,12 @@ func (in *inbox) Receive(from peer.Identity, msg peer.Message) {
 	case replica.MsgDismissed:
 		in.dismissed(m)
 		return
+	case replica.MsgCommitQuery:
+		in.answerCommitQuery(m)
+		return
+	case replica.MsgCommitAnswer:
+		in.takeCommitAnswer(m)
+		return
 	}
 	m.Entries = msg.Entries
 	s, known := in.holder(m)

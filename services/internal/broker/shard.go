@@ -274,6 +274,7 @@ func (s *shard) committed(c replica.Committed) {
 	before, tail, trimmed := s.seen.LSN, s.seen.Offset, c.Start > s.seen.Start
 	s.seen, s.closed = c, s.durable.Closed()
 	s.wake()
+	s.tickSoon()
 	s.archive.Committed(before, c.LSN)
 	s.watchTransactions()
 	if c.Offset > tail {

@@ -43,10 +43,9 @@ type Limits struct {
 	// Resend is how many ticks an unanswered message waits before it is sent
 	// again. Default 3.
 	Resend int
-	// Flow: after a batch that came sooner than this after the entry before, the commit mark
-	// goes with the next entry or the next tick. A message of its own would have that entry
-	// wait for its answer. Default 0: it always has one.
-	Flow meta.Micros
+	// HoldCommit lets the commit mark of batches and positions travel with the next entry or the
+	// next tick. By default it has a message of its own, for whose answer the next entry waits.
+	HoldCommit bool
 }
 
 const (

@@ -25,7 +25,7 @@ type tenure struct {
 
 	openLSN meta.LSN
 	round   uint64 // of confirmations
-	flowing bool   // another batch is expected soon: see Limits.Flow
+	flowing bool   // another entry is expected soon: see Limits.HoldCommit
 }
 
 // peer is what a tenure believes of one member's copy. It all belongs to one boot

@@ -378,7 +378,7 @@ func TestE21_OnlyWhatWasWrittenIsDurable(t *testing.T) {
 // Rows: E15
 func TestE15_MarksGoWithTheFlow(t *testing.T) {
 	w, ns := three(t, Twins{})
-	ns[0].r.cfg.Limits.Flow = 1 << 40
+	ns[0].r.cfg.Limits.HoldCommit = true
 	for i := range meta.LSN(3) {
 		id := ns[0].append(plain("x"))
 		w.run()

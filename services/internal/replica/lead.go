@@ -23,12 +23,18 @@ func (r *Replica) appendEntry(kind entry.Kind, payload []byte, now meta.Micros, 
 			e.PayloadSum = batch.Sum(payload)
 		}
 	}
-	r.flowing = kind == entry.Batch && e.Time-t.time < r.cfg.Limits.Flow
+	r.flowing = r.cfg.Limits.HoldCommit && frequent(kind)
 	from := len(r.out.records)
 	r.recordMark()
 	r.record(Record{Kind: KindEntry, Entry: e})
 	r.write(from, sync)
 	return e.Header
+}
+
+// frequent reports whether clients append entries of a kind one after the other. Followers learn at once
+// that any other entry is committed, because it may end a transaction or free their logs.
+func frequent(kind entry.Kind) bool {
+	return kind == entry.Batch || kind == entry.Position || kind == entry.Group || kind == entry.Queue
 }
 
 // onFenceAnswer takes a promise. From another boot or instance than before it

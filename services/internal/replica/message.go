@@ -27,6 +27,10 @@ const (
 	// Between drivers; a replica passes them over.
 	MsgLeft      // the sender's copy is no member's: may it go? Commit is what it knows to be committed
 	MsgDismissed // it may, as far as the leader of Epoch is concerned
+
+	// These need the feature "replica-reads"; see [Replica.QueryCommit].
+	MsgCommitQuery  // a follower asks the leader of Epoch for its commit mark; Round
+	MsgCommitAnswer // Round, and Commit, which is 0 if the sender does not serve that epoch
 )
 
 var messageNames = [...]string{
@@ -34,6 +38,7 @@ var messageNames = [...]string{
 	MsgAppendAnswer: "append-answer", MsgCommitMark: "commit-mark", MsgFetch: "fetch", MsgFetchAnswer: "fetch-answer",
 	MsgConfirm: "confirm", MsgConfirmAnswer: "confirm-answer", MsgStaleRoute: "stale-route",
 	MsgBase: "base", MsgFetchBase: "fetch-base", MsgLeft: "left", MsgDismissed: "dismissed",
+	MsgCommitQuery: "commit-query", MsgCommitAnswer: "commit-answer",
 }
 
 func (k MessageKind) String() string {

@@ -322,6 +322,7 @@ func (r *Replica) checkTail(p *Propose) {
 		r.refuse(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed))
 		return
 	}
+	r.flowing = false // A reader on a follower may be about to wait for this tail.
 	at := max(r.d.state.lsn, r.openLSN)
 	if w := r.confirming.all(); len(w) > 0 {
 		at = max(at, w[len(w)-1].lsn)

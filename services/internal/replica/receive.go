@@ -23,6 +23,10 @@ func (r *Replica) receive(m *Message) {
 		if same {
 			r.answer(m)
 		}
+	case MsgCommitAnswer:
+		if same {
+			r.onCommitAnswer(m)
+		}
 	case MsgStaleRoute:
 		r.onStale(m)
 	}

@@ -28,6 +28,7 @@ type cursor struct {
 	gaps      bool         // A page may span gaps.
 	pageSize  int64        // The size of the next page, if that is above pageBytes.
 
+	caughtUp    bool // See [cursor.openCaughtUp].
 	allowGaps   bool
 	ignoreClose bool // See [ReadRequest.IgnoreClose].
 	stopInGap   bool // See [ReadRequest.StopInGap].
@@ -57,6 +58,10 @@ func (s Records) openCursorOnce(ctx context.Context, by api.Caller, r *ReadReque
 	c.ignoreClose, c.allowGaps, c.stopInGap = r.IgnoreClose, r.AllowGaps, r.StopInGap
 	c.orderFor(r.Reader)
 	c.reader = s.openNear(ctx, id, r)
+	if c.reader == nil {
+		c.reader = c.openCaughtUp(ctx, r)
+		c.caughtUp = c.reader != nil
+	}
 	switch origin := r.Start.Origin; {
 	case c.reader != nil:
 	case origin == FromOffset:

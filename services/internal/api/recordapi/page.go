@@ -2,12 +2,14 @@ package recordapi
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/limit/budget"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // Page is a run of consecutive records of one shard, and the shard's ends when it was read.
@@ -115,6 +117,7 @@ func (sel *selection) full() bool { return sel.records == 0 || sel.bytes == 0 }
 // a limit was reached.
 func (sel *selection) take(codec *api.BatchCodec, entries []entry.Entry, page *Page) (done bool, err error) {
 	space := sel.space
+	sel.reserve(entries, page)
 	for i := range entries {
 		e := &entries[i]
 		if sel.until != 0 && e.Time >= sel.until || sel.full() {
@@ -153,6 +156,25 @@ func (sel *selection) take(codec *api.BatchCodec, entries []entry.Entry, page *P
 		}
 	}
 	return sel.full(), nil
+}
+
+// reserve makes space in a page for what take will add to it.
+func (sel *selection) reserve(entries []entry.Entry, page *Page) {
+	if len(entries) == 0 {
+		return
+	}
+	if sel.batches {
+		page.Batches = slices.Grow(page.Batches, len(entries))
+		return
+	}
+	last := entries[len(entries)-1]
+	records := int64(reader.NextOffset(last) - max(sel.from, entries[0].Offset))
+	records = min(records, int64(len(entries))*int64(reader.NextOffset(last)-last.Offset)) // There may be gaps.
+	records = min(records, int64(sel.space/recordOverhead))
+	if sel.records != unlimited {
+		records = min(records, sel.records)
+	}
+	page.Records = slices.Grow(page.Records, int(max(records, 0)))
 }
 
 // decode adds the selected records of a batch to a page while they fit into space. A page gets

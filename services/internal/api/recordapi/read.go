@@ -71,7 +71,8 @@ type ReadRequest struct {
 	// Reader makes the read wait before a record until that group has finished the older ones of its key.
 	Reader GroupReader
 
-	pageSize int // The stored size of a single read's page, if that is above pageBytes. It is not forwarded.
+	single   bool // It is not part of a session.
+	pageSize int  // The stored size of a single read's page, if that is above pageBytes. It is not forwarded.
 }
 
 // Read returns one page. At the tail it waits up to r.Wait for the first record.
@@ -80,6 +81,7 @@ func (s Records) Read(ctx context.Context, by api.Caller, r ReadRequest) (page *
 	if r.Follow {
 		return nil, meta.Invalidf("only a read session can follow: set wait to make a single read wait at the tail")
 	}
+	r.single = true
 	if page, err = s.read(ctx, by, &r); err == nil {
 		s.broker.CountSent(r.Zone, page.size())
 		if at := r.Start.Offset; r.AllowGaps && r.Start.Origin == FromOffset && page.hasRecords() && page.Start <= at && at < page.Offset {
@@ -87,7 +89,7 @@ func (s Records) Read(ctx context.Context, by api.Caller, r ReadRequest) (page *
 		}
 	}
 	other, _ := errors.AsType[*meta.NotLeader](err)
-	page, err = api.OrForward(s.core, by, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
+	page, err = api.OrForward(s.core, by, page, err, func(leader Forwarder) (*Page, error) { return s.readFromLeader(ctx, leader, r) })
 	if err == nil {
 		page.leader = other
 	}
@@ -109,7 +111,7 @@ func (s Records) read(ctx context.Context, by api.Caller, r *ReadRequest) (*Page
 		}
 	}
 	if err != nil {
-		return nil, c.target.Explain(err)
+		return nil, c.target.Explain(c.leaveToLeader(ctx, err))
 	}
 	if done || r.Wait == 0 || page.advanced() {
 		return page, nil

@@ -67,7 +67,7 @@ func (h *host) later(delay int64, do func()) {
 
 func (h *host) open(shard meta.ShardID, d *replica.Durable) *held {
 	c := &held{shard: shard, truth: h.w.truthOf(shard.Incarnation)}
-	limits := replica.Limits{Flow: meta.Micros(h.boot%2) << 40} // every other boot holds its commit marks back
+	limits := replica.Limits{HoldCommit: h.boot%2 == 1} // every other boot holds its commit marks back
 	c.cfg = replica.Config{Self: h.self(), Boot: h.boot, Expiry: expiry, Limits: limits, Twins: h.w.twins}.Prepare()
 	c.r = c.cfg.New(shard, d)
 	c.status = c.r.Status()
@@ -87,7 +87,11 @@ func (h *host) receive(m *replica.Message) {
 		(c == nil || c.shard.Incarnation < m.Shard.Incarnation || c.shard == m.Shard && c.row.epoch < m.Epoch) {
 		h.learn(m)
 	}
-	if c != nil {
+	if c != nil && m.Kind == replica.MsgCommitQuery {
+		h.w.net.send(h, new(c.r.AnswerCommit(m)))
+	} else if c != nil && m.Kind == replica.MsgCommitAnswer {
+		h.step(m)
+	} else if c != nil {
 		c.dismissed = false
 		h.step(m)
 	}
@@ -100,6 +104,9 @@ func (h *host) tick() {
 		}
 		if a, ok := c.r.Sleep(); ok {
 			c.r = c.cfg.Wake(c.shard, c.r.Durable(), a)
+		}
+		if query, ok := c.r.QueryCommit(0); ok && h.w.one(4) {
+			h.w.net.send(h, &query)
 		}
 		if c.r.Unfinished() {
 			h.step(replica.Tick{Now: h.clock()})

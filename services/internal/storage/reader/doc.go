@@ -18,6 +18,7 @@
 //
 // [Service.OpenFollower] attaches a cursor to a follower instead, for a client in its zone. It reads up to the
 // follower's commit mark, and compares that with the leader's at the start and in every [FollowerInterval].
+// [Service.OpenCaughtUp] does so for a single read by any client, and leaves all waiting to the leader.
 //
 // A [Passive] is for clients that poll. It reads through an attached cursor while this broker leads
 // the shard, and from the archive while the shard hibernates, which it never wakes. It separates the

@@ -39,6 +39,25 @@ func (s *Service) OpenFollower(ctx context.Context, id meta.ShardID, ask AskLead
 	return c
 }
 
+// OpenCaughtUp returns a cursor for one read on this broker's follower, once that has all that was committed before
+// the call. It returns nil if there is none, or if it is untrusted, cut off or lagging. Only the leader learns of a commit
+// at once, so it also returns nil for a read that would wait at its offset, and a wait of the cursor names the leader.
+func (s *Service) OpenCaughtUp(ctx context.Context, id meta.ShardID, from meta.Offset, waits bool) *Cursor {
+	replica := s.opts.Host.Replica(id)
+	if replica == nil || replica.Serving() {
+		return nil
+	}
+	if st := replica.State(); waits && max(from, st.Start) >= st.Next {
+		return nil
+	}
+	if !replica.CatchUp(ctx) {
+		return nil
+	}
+	c := &Cursor{service: s, id: id}
+	c.attachTo(replica)
+	return c
+}
+
 // catchUp waits until the follower has the leader's ends, and reports whether it does.
 func (c *Cursor) catchUp(ctx context.Context) bool {
 	if !c.shard.Follows() {
