@@ -104,7 +104,7 @@ func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r rec
 		}
 		c.purged = s.api.PurgeCheck(copies)
 	}
-	c.nextText, c.data = c.next.String(), src.format.encode(src.id.Shard, records)
+	c.nextText, c.data = c.next.String(), src.format.encode(&s.bodies, src.id.Shard, records)
 	if body := c.data; src.sse {
 		if src.format == formatText {
 			if body, err = s.wholeCharacters(ctx, by, src, c); err != nil {

@@ -32,13 +32,13 @@ func formatOf(st *api.Stream) format {
 	return formatBinary
 }
 
-// encode returns the body that holds the records.
-func (f format) encode(shard uint32, records []recordapi.Record) []byte {
+// encode returns the body that holds the records. It begins in a buffer of the pool.
+func (f format) encode(pool *batch.Pool, shard uint32, records []recordapi.Record) []byte {
 	size := len("[]")
 	for i := range records {
 		size += len(records[i].Value) + len(",")
 	}
-	body := make([]byte, 0, size)
+	body := pool.Get(size)[:0]
 	if f == formatBinary || f == formatText {
 		for i := range records {
 			body = append(body, records[i].Value...)

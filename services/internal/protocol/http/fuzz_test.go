@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
@@ -119,7 +120,7 @@ func FuzzEncode(f *testing.F) {
 		r.Key, r.Value = value, value
 		for _, format := range []format{formatJSON, formatRecords} {
 			var elements []json.RawMessage
-			body := format.encode(0, []recordapi.Record{r, r})
+			body := format.encode(new(batch.Pool), 0, []recordapi.Record{r, r})
 			if err := json.Unmarshal(body, &elements); (err != nil || len(elements) != 2) && len(value) < 10_000 { // Deeper arrays are too deep for Unmarshal.
 				t.Errorf("%q is not an array of two values", body)
 			}

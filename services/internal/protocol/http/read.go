@@ -48,7 +48,10 @@ func (x *exchange) read(wait bool) error {
 	setNumber(h, "Content-Length", uint64(len(c.data)))
 	out := x.newOutput()
 	defer out.close()
-	_ = out.write(false, c.data) // It fails only if the client has gone or stalled.
+	// A write fails only if the client has gone or stalled. HTTP/2 may then still use the bytes.
+	if err := out.write(false, c.data); err == nil && !wait { // A long poll shares its chunk.
+		x.server.bodies.Put(c.data)
+	}
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/base/limit/budget"
@@ -41,6 +42,7 @@ type Server struct {
 	api     *facade.Service
 	fanouts fanouts
 	metrics metrics
+	bodies  batch.Pool // For the responses of reads.
 }
 
 // New returns a server. Its goroutines end with its requests.
