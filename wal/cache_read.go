@@ -7,34 +7,64 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 )
 
-// readThrough returns entries from the cache for as long as it has them, and the following ones from the files.
-func (l *Log) readThrough(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
-	entries, bytes, complete := l.readCached(n, from, most)
-	if complete {
-		return entries, nil
-	}
-	stored, err := l.readOn(n, from+meta.LSN(len(entries)), most-bytes, c)
-	if c.Cache && len(stored) > 1 {
-		l.cacheRead(n, stored, c.at)
-	}
-	if len(entries) == 0 {
-		return stored, err
-	}
-	if err != nil || len(stored) == 1 && bytes+stored[0].Size() > most {
-		return entries, nil // The next call begins with that entry.
-	}
-	return append(entries, stored...), nil
+// cacheView is what the cache had of a shard when a read began.
+type cacheView struct {
+	runs      []entryRun
+	following int    // The size of the extent after the runs, or 0 if there is none.
+	rewrites  uint32 // Of the shard.
 }
 
-// readCached returns the cached entries from an LSN on, and their size. It reports whether the read is
+// readThrough returns entries from the cache for as long as it has them, and the following ones from the files.
+func (l *Log) readThrough(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
+	if l.opts.Cache == nil {
+		return l.readOn(n, from, most, c)
+	}
+	view := l.viewCache(make([]entryRun, 0, 16), n, from, most)
+	cached, bytes, complete := view.read(from, most)
+	if complete {
+		return cached, nil
+	}
+	stored, err := l.readOn(n, from+meta.LSN(len(cached)), most-bytes, c)
+	if c.Cache && len(stored) > 1 {
+		l.cacheRead(n, stored, view.rewrites)
+	}
+	switch {
+	case len(cached) == 0:
+		return stored, err
+	case err != nil, len(stored) == 1 && bytes+stored[0].Size() > most:
+		return cached, nil // The next call begins with that entry.
+	case l.rewritten(n, view.rewrites):
+		return cached, nil // The stored entries may not be the ones that followed these.
+	}
+	return append(cached, stored...), nil
+}
+
+// viewCache returns the runs that [cache.find] appends.
+func (l *Log) viewCache(runs []entryRun, n ShardNumber, from meta.LSN, most int) cacheView {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.index.byNumber[n]
+	if s == nil {
+		return cacheView{}
+	}
+	view := cacheView{runs: l.index.cache.find(runs, s, from, most), rewrites: s.rewrites}
+	if len(view.runs) == 0 {
+		return view
+	}
+	if i := s.find(view.runs[len(view.runs)-1].next); i < len(s.extents) {
+		view.following = s.extents[i].entryBytes()
+	}
+	return view
+}
+
+// read returns the view's entries from an LSN on, and their size. It reports whether the read is
 // complete, because no further entry exists or fits.
-func (l *Log) readCached(n ShardNumber, from meta.LSN, most int) (entries []entry.Entry, bytes int, complete bool) {
-	runs, following := l.findCached(make([]entryRun, 0, 16), n, from, most)
-	if len(runs) == 0 {
+func (v *cacheView) read(from meta.LSN, most int) (entries []entry.Entry, bytes int, complete bool) {
+	if len(v.runs) == 0 {
 		return nil, 0, false
 	}
-	entries = make([]entry.Entry, 0, expectedCached(runs, from, most))
-	for _, r := range runs {
+	entries = make([]entry.Entry, 0, expectedCached(v.runs, from, most))
+	for _, r := range v.runs {
 		for data := r.data; len(data) > 0; {
 			e, size, _ := entry.View(data) // The cache has encoded it.
 			data = data[size:]
@@ -48,25 +78,7 @@ func (l *Log) readCached(n ShardNumber, from meta.LSN, most int) (entries []entr
 			bytes += size
 		}
 	}
-	return entries, bytes, following == 0 || bytes+following > most
-}
-
-// findCached is [cache.find]. It also returns the size of the extent that follows the runs, or 0 if none does.
-func (l *Log) findCached(runs []entryRun, n ShardNumber, from meta.LSN, most int) (_ []entryRun, following int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	s := l.index.byNumber[n]
-	if s == nil {
-		return nil, 0
-	}
-	runs = l.index.cache.find(runs, s, from, most)
-	if len(runs) == 0 {
-		return nil, 0
-	}
-	if i := s.find(runs[len(runs)-1].next); i < len(s.extents) {
-		following = s.extents[i].entryBytes()
-	}
-	return runs, following
+	return entries, bytes, v.following == 0 || bytes+v.following > most
 }
 
 // expectedCached estimates how many entries a read of about most bytes takes from runs.
@@ -80,20 +92,24 @@ func expectedCached(runs []entryRun, from meta.LSN, most int) int {
 	return min(int(next-from), max(most, 0)/average+1)
 }
 
-// cacheRead adds the leading small entries of a read to the cache. The last entry was read at a position.
-func (l *Log) cacheRead(n ShardNumber, entries []entry.Entry, at Position) {
-	if l.opts.Cache == nil {
-		return
-	}
+// rewritten reports whether entries of a shard were replaced or removed since it had a count of rewrites.
+func (l *Log) rewritten(n ShardNumber, rewrites uint32) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.index.byNumber[n]
+	return s == nil || s.rewrites != rewrites
+}
+
+// cacheRead adds the leading small entries of a read to the cache, unless the shard has lost them since it began.
+func (l *Log) cacheRead(n ShardNumber, entries []entry.Entry, rewrites uint32) {
 	runs := encodeRuns(entries[:l.scattered(n, entries)])
 	if len(runs) == 0 {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// Positions are never used twice. If the last entry is still at its own, none before it was replaced.
 	s := l.index.byNumber[n]
-	if s == nil || entries[0].LSN < s.start || !s.holdsAt(entries[len(entries)-1].LSN, at) {
+	if s == nil || s.rewrites != rewrites || entries[0].LSN < s.start {
 		return
 	}
 	for _, r := range runs {
@@ -125,16 +141,6 @@ func (l *Log) scattered(n ShardNumber, entries []entry.Entry) int {
 		next = e.Next
 	}
 	return int(min(next, limit) - first)
-}
-
-// holdsAt reports whether the extent of an LSN includes a position.
-func (s *shard) holdsAt(lsn meta.LSN, at Position) bool {
-	i := s.find(lsn)
-	if i == len(s.extents) {
-		return false
-	}
-	e := s.extents[i]
-	return e.First <= lsn && e.Position <= at && at < e.End()
 }
 
 // encodeRuns divides consecutive entries into runs of at most a block.

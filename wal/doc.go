@@ -68,6 +68,8 @@
 //   - Payloads of 16 KiB and more are not copied. Their memory belongs to the log until the write is complete.
 //   - The index is sparse. An extent covers up to 128 KiB of adjacent entries of one shard and takes 48 bytes of
 //     memory. A lookup scans one extent.
+//   - Small entries are also kept in a cache, in blocks of one shard each (cache.go). It holds only entries of the
+//     index. Verification and copying read the files.
 //   - Two files are held in reserve, one for commands and one for copying entries that are still needed out of an
 //     old file. A checkpoint starts no copy that it lacks the space to finish.
 //   - A file is 1/16 of the budget by default, and at most 64 MiB. It is raised to a little over 8 MiB if six such

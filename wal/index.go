@@ -29,6 +29,7 @@ type shard struct {
 	known     bool     // its bind record is applied, or the checkpoint names it
 	shifted   bool     // extents has unused memory before its first element
 	replacing int32    // queued records that remove entries
+	rewrites  uint32   // counts the truncations and bases, after which an LSN may mean another entry
 	boundAt   Position // of the bind record; 0 if the checkpoint names it
 
 	// The writer's: whether it has placed the bind record, and its writes in the
@@ -241,6 +242,7 @@ func (x *index) release(s *shard, e *Extent) {
 
 // truncate drops every entry above an LSN.
 func (x *index) truncate(s *shard, keep meta.LSN) {
+	s.rewrites++
 	x.cache.removeFrom(s, keep+1)
 	i := s.find(keep + 1)
 	if i < len(s.extents) && s.extents[i].First <= keep {
@@ -275,6 +277,7 @@ func (x *index) drop(s *shard, below meta.LSN) {
 }
 
 func (x *index) clear(s *shard) {
+	s.rewrites++
 	x.cache.removeFrom(s, 0)
 	for i := range s.extents {
 		x.release(s, &s.extents[i])

@@ -10,8 +10,12 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
-// catchUpPatience is how long a read waits for its follower to catch up. Then it goes to the leader.
-const catchUpPatience = 100 * time.Millisecond
+const (
+	// catchUpPatience is how long a read waits for its follower to catch up. Then it goes to the leader.
+	catchUpPatience = 100 * time.Millisecond
+	// laggingFor is how long the following reads go to the leader without waiting.
+	laggingFor = 2 * time.Second
+)
 
 // commitQueries holds the reads that wait for a leader's commit mark. Its mutex is a leaf.
 type commitQueries struct {
@@ -44,16 +48,16 @@ func (q *commitQueries) finish(round uint64, commit meta.LSN) {
 }
 
 // CatchUp implements the method of [reader.Shard].
-func (s *readerShard) CatchUp(ctx context.Context) bool {
+func (s *readerShard) CatchUp(ctx context.Context) (meta.BrokerID, bool) {
 	b := s.b
 	if !b.opts.Catalog.Enabled(catalog.FeatureReplicaReads) || !s.Follows() {
-		return false
+		return "", false
 	}
 	round, answer := b.commitQueries.add()
 	defer b.commitQueries.finish(round, 0)
 	query, ok := s.queryCommit(round)
 	if !ok {
-		return false
+		return "", false
 	}
 	b.outbox.say(query.To, &query)
 	timeout := time.NewTimer(catchUpPatience)
@@ -65,20 +69,31 @@ func (s *readerShard) CatchUp(ctx context.Context) bool {
 		case commit = <-answer:
 		case <-moved:
 		case <-timeout.C:
-			return false
+			s.noteLagging()
+			return "", false
 		case <-ctx.Done():
-			return false
+			return "", false
 		}
 		if moved, ok = s.reached(&query, commit); moved == nil {
-			return ok
+			return query.To.Broker, ok
 		}
 	}
 }
 
+// queryCommit returns the query for the leader, unless the replica should serve no read now.
 func (s *readerShard) queryCommit(round uint64) (replica.Message, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.b.moment() < s.company().lagsUntil {
+		return replica.Message{}, false
+	}
 	return s.core().QueryCommit(round)
+}
+
+func (s *readerShard) noteLagging() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.company().lagsUntil = s.b.moment() + moment(laggingFor)
 }
 
 // reached reports whether the replica has committed what the leader's answer to a query names. If it
@@ -89,7 +104,7 @@ func (s *readerShard) reached(query *replica.Message, commit meta.LSN) (moved <-
 	// A replica that has promised a later epoch since may have helped it to commit more.
 	sameEpoch := s.durable.Lineage() == query.Lineage && s.durable.Promise() == query.Epoch
 	switch {
-	case commit == 0, !sameEpoch, s.err() != nil, commit > s.durable.Last()+maxReadLag:
+	case commit == 0, !sameEpoch, s.err() != nil:
 		return nil, false
 	case s.seen.LSN < commit:
 		return s.changes(), false

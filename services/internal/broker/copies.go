@@ -37,6 +37,8 @@ type others struct {
 
 	dismissed bool // a leader does not count on this copy, and sent nothing since
 
+	lagsUntil moment // before this time, the replica serves no single read
+
 	led   error  // a [meta.NotLeader] that names who led
 	until moment // when that must be asked again
 }

@@ -28,7 +28,8 @@ type cursor struct {
 	gaps      bool         // A page may span gaps.
 	pageSize  int64        // The size of the next page, if that is above pageBytes.
 
-	caughtUp    bool // See [cursor.openCaughtUp].
+	leader meta.BrokerID // Set if the reader is from [cursor.openCaughtUp].
+
 	allowGaps   bool
 	ignoreClose bool // See [ReadRequest.IgnoreClose].
 	stopInGap   bool // See [ReadRequest.StopInGap].
@@ -59,8 +60,7 @@ func (s Records) openCursorOnce(ctx context.Context, by api.Caller, r *ReadReque
 	c.orderFor(r.Reader)
 	c.reader = s.openNear(ctx, id, r)
 	if c.reader == nil {
-		c.reader = c.openCaughtUp(ctx, r)
-		c.caughtUp = c.reader != nil
+		c.reader, c.leader = c.openCaughtUp(ctx, r)
 	}
 	switch origin := r.Start.Origin; {
 	case c.reader != nil:
@@ -191,6 +191,9 @@ func (c *cursor) newPage(e broker.Ends) *Page {
 	page := &Page{
 		Incarnation: c.id.Incarnation, Lineage: e.Lineage, Shard: c.id.Shard, Shards: c.target.Shards,
 		Offset: c.selection.from, Next: c.selection.from, Start: e.Start, Gaps: c.gaps, Ordered: c.ordered(),
+	}
+	if c.leader != "" {
+		page.leader = &meta.NotLeader{Leader: c.leader}
 	}
 	if !e.Open {
 		page.Tail, page.TailKnown, page.Closed, page.Hidden, page.Unstable = e.Tail, true, e.Closed, e.Hidden, e.Unstable

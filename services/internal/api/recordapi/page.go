@@ -34,7 +34,7 @@ type Page struct {
 	Batches []StoredBatch // Set if the request asked for batches. The first may begin below Offset.
 	Records []Record      // Set otherwise.
 
-	leader *meta.NotLeader // Set if the read was forwarded.
+	leader *meta.NotLeader // Set if the read was forwarded, or served by a follower.
 }
 
 // CaughtUp reports whether no record follows the page, except open and aborted ones.

@@ -90,7 +90,7 @@ func (s Records) Read(ctx context.Context, by api.Caller, r ReadRequest) (page *
 	}
 	other, _ := errors.AsType[*meta.NotLeader](err)
 	page, err = api.OrForward(s.core, by, page, err, func(leader Forwarder) (*Page, error) { return s.readFromLeader(ctx, leader, r) })
-	if err == nil {
+	if err == nil && other != nil {
 		page.leader = other
 	}
 	return page, err

@@ -10,7 +10,8 @@ import (
 
 // readFromLeader forwards a read. Stored batches are cheaper to send than their records, so they are decoded here.
 func (s Records) readFromLeader(ctx context.Context, leader Forwarder, r ReadRequest) (*Page, error) {
-	if !s.decodesHere(&r) {
+	name, err := meta.ParseStreamName(r.Stream.Name)
+	if err != nil || !s.decodesHere(name, &r) {
 		return leader.Read(ctx, r)
 	}
 	sel := newSelection(&r)
@@ -19,6 +20,9 @@ func (s Records) readFromLeader(ctx context.Context, leader Forwarder, r ReadReq
 	page, err := leader.Read(ctx, r)
 	if err != nil || len(page.Batches) == 0 {
 		return page, err
+	}
+	if len(page.Batches[0].Data) > pageBytes {
+		s.largeBatches.Put(name, struct{}{})
 	}
 	reserved, err := budget.Reserve(ctx, budget.Local, 0) // The request holds the batches already, so it must not wait.
 	if err != nil {
@@ -32,13 +36,15 @@ func (s Records) readFromLeader(ctx context.Context, leader Forwarder, r ReadReq
 }
 
 // decodesHere reports whether a forwarded read of records should ask for batches.
-func (s Records) decodesHere(r *ReadRequest) bool {
+func (s Records) decodesHere(name meta.StreamName, r *ReadRequest) bool {
 	if r.Batches || r.MaxRecords != nil { // A few records may be a small part of their batch.
 		return false
 	}
+	if _, large := s.largeBatches.Get(name); large { // Each page of such a batch would fetch all of it again.
+		return false
+	}
 	// The leader charges a quota with what it sends, which must not depend on the broker that the client has asked.
-	name, err := meta.ParseStreamName(r.Stream.Name)
-	return err == nil && s.core.Quotas.Tenant(name.Namespace) == nil
+	return s.core.Quotas.Tenant(name.Namespace) == nil
 }
 
 // decodePage replaces the batches of a page by as many of their records as a page holds.

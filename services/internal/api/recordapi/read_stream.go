@@ -143,7 +143,7 @@ func (s Records) ReadStream(ctx context.Context, by api.Caller, r StreamReadRequ
 	return out, err
 }
 
-// relayed groups the shards whose reads were forwarded by their leaders.
+// relayed groups the shards that other brokers lead by their leaders.
 func (r *streamRead) relayed() (all []RelayedShards) {
 	for n := range r.target.Shards {
 		page := r.last[n]

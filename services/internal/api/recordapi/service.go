@@ -45,11 +45,12 @@ type state struct {
 	codec        *api.BatchCodec
 
 	barriers       *ttlcache.Cache[barrierKey, *barrier]
-	secretSegments *ttlcache.Cache[string, bool]           // The results of mayHoldSecret, by key.
-	leaderless     *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
-	queued         *ttlcache.Cache[meta.ShardID, struct{}] // The first shards of streams that lately had a queue which keeps its jobs.
-	inherited      *ttlcache.Cache[meta.ShardID, struct{}] // The last shard of each growth whose shards have their fence.
-	unrecorded     *ttlcache.Cache[meta.ShardID, struct{}] // The shards with a confirmed trim that the bucket may lack.
+	secretSegments *ttlcache.Cache[string, bool]              // The results of mayHoldSecret, by key.
+	leaderless     *ttlcache.Cache[meta.ShardID, struct{}]    // The shards for which confirmedStart has timed out lately.
+	largeBatches   *ttlcache.Cache[meta.StreamName, struct{}] // The streams of which a forwarded read has lately met a batch above a page.
+	queued         *ttlcache.Cache[meta.ShardID, struct{}]    // The first shards of streams that lately had a queue which keeps its jobs.
+	inherited      *ttlcache.Cache[meta.ShardID, struct{}]    // The last shard of each growth whose shards have their fence.
+	unrecorded     *ttlcache.Cache[meta.ShardID, struct{}]    // The shards with a confirmed trim that the bucket may lack.
 }
 
 // Service gives out the operations on records.
@@ -64,6 +65,7 @@ func New(core *api.Core, o Options) Service {
 		barriers:       ttlcache.New[barrierKey, *barrier](keepBarriers, maxBarriers),
 		secretSegments: ttlcache.New[string, bool](time.Hour, 10_000),
 		queued:         ttlcache.New[meta.ShardID, struct{}](10*time.Second, 10_000),
+		largeBatches:   ttlcache.New[meta.StreamName, struct{}](time.Minute, 10_000),
 		leaderless:     ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000),
 		inherited:      ttlcache.New[meta.ShardID, struct{}](time.Hour, 10_000),
 		unrecorded:     ttlcache.New[meta.ShardID, struct{}](24*time.Hour, 10_000),

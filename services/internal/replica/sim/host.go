@@ -105,7 +105,7 @@ func (h *host) tick() {
 		if a, ok := c.r.Sleep(); ok {
 			c.r = c.cfg.Wake(c.shard, c.r.Durable(), a)
 		}
-		if query, ok := c.r.QueryCommit(0); ok && h.w.one(4) {
+		if query, ok := c.r.QueryCommit(0); ok && !h.w.healed && h.w.one(4) { // A healed cluster must spread the mark without queries.
 			h.w.net.send(h, &query)
 		}
 		if c.r.Unfinished() {

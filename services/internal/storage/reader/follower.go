@@ -40,22 +40,28 @@ func (s *Service) OpenFollower(ctx context.Context, id meta.ShardID, ask AskLead
 }
 
 // OpenCaughtUp returns a cursor for one read on this broker's follower, once that has all that was committed before
-// the call. It returns nil if there is none, or if it is untrusted, cut off or lagging. Only the leader learns of a commit
-// at once, so it also returns nil for a read that would wait at its offset, and a wait of the cursor names the leader.
-func (s *Service) OpenCaughtUp(ctx context.Context, id meta.ShardID, from meta.Offset, waits bool) *Cursor {
+// the call, and the follower's leader. The cursor is nil if there is no follower, or if it is untrusted, cut off or lagging.
+// A wait of the cursor fails with an error that names the leader.
+func (s *Service) OpenCaughtUp(ctx context.Context, id meta.ShardID, from meta.Offset, waits bool) (*Cursor, meta.BrokerID) {
 	replica := s.opts.Host.Replica(id)
 	if replica == nil || replica.Serving() {
-		return nil
+		return nil, ""
 	}
-	if st := replica.State(); waits && max(from, st.Start) >= st.Next {
-		return nil
+	st := replica.State()
+	from = max(from, st.Start)
+	if from < st.Archived { // A detached cursor needs no replica for it.
+		return nil, ""
 	}
-	if !replica.CatchUp(ctx) {
-		return nil
+	if waits && from >= st.Next { // Only the leader learns of the next commit at once.
+		return nil, ""
+	}
+	leader, ok := replica.CatchUp(ctx)
+	if !ok {
+		return nil, ""
 	}
 	c := &Cursor{service: s, id: id}
 	c.attachTo(replica)
-	return c
+	return c, leader
 }
 
 // catchUp waits until the follower has the leader's ends, and reports whether it does.

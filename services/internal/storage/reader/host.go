@@ -44,8 +44,8 @@ type Shard interface {
 	// Follows reports whether the replica is a trusted follower that reaches its leader and the catalog.
 	Follows() bool
 	// CatchUp waits briefly until a follower has all that its leader had committed before the call, and
-	// reports whether it has.
-	CatchUp(ctx context.Context) bool
+	// reports whether it has. It returns that leader.
+	CatchUp(ctx context.Context) (leader meta.BrokerID, ok bool)
 	// AddReaders changes the number of readers that keep the shard from hibernating.
 	AddReaders(n int32)
 	// Lead makes the replica the leader again if it has stopped leading.

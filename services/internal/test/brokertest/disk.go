@@ -53,7 +53,9 @@ func Corrupt(t *testing.T, disk vfs.FS, text string) {
 func CorruptRunning(t *testing.T, n *nodetest.Node, text string) {
 	t.Helper()
 	Corrupt(t, n.Disk, text)
-	n.Broker.Log().ShrinkCache(0)
+	if b := n.Live(); b != nil {
+		b.Log().ShrinkCache(0)
+	}
 }
 
 // FlipFact flips a bit in the last but two of the frames or groups of a node's log, or in

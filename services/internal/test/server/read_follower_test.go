@@ -75,6 +75,20 @@ func TestAFollowerThatCannotCatchUpLeavesTheReadToTheLeader(t *testing.T) {
 	}
 }
 
+func TestALaggingFollowerDelaysOnlyOneRead(t *testing.T) {
+	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world, _ *front) {
+		leader, follower := w.chatOnThree()
+		defer follower.node.SlowSyncs(3 * time.Second)()
+		leader.want(http.StatusNoContent, "POST chat", "b", asText)
+		follower.wantWholeChat("ab")
+		began := time.Now()
+		follower.wantWholeChat("ab")
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the second read waited for %v of simulated time, want it to go to the leader at once", waited)
+		}
+	})
+}
+
 func TestAFollowerServesNoTrimmedOrDeletedRecord(t *testing.T) {
 	bubble(t, settings{brokers: 3}, func(_ *testing.T, w *world, _ *front) {
 		leader, follower := w.chatOnThree()

@@ -136,7 +136,7 @@ func TestSameCorruptionOnEveryReplicaWaitsForAnOperator(t *testing.T) {
 		id, other := c.Nodes[0].Create("logs/app"), c.Nodes[0].Create("logs/other")
 		values := brokertest.Numbered(c.Nodes.Append, id)
 		for _, n := range c.Nodes {
-			brokertest.Corrupt(t, n.Disk, "record-5.")
+			brokertest.CorruptRunning(t, n, "record-5.")
 		}
 		brokertest.ReadLocally(c.Leader(id).Broker, id)
 		time.Sleep(2 * time.Minute)
