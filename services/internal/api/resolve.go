@@ -128,17 +128,6 @@ func (c *Core) ResolveAs(ctx context.Context, by Caller, verb access.Verb, n met
 	return Target{Stream: st}, NameDeleted(n, want, err)
 }
 
-// CheckShard validates a shard number and returns the shard's id.
-func (t *Target) CheckShard(n uint32) (meta.ShardID, error) {
-	switch {
-	case n < t.Shards:
-		return t.Shard(n), nil
-	case t.Shards == 1:
-		return meta.ShardID{}, meta.Invalidf("stream %s has one shard, 0: there is no shard %d", t.Name, n)
-	}
-	return meta.ShardID{}, meta.Invalidf("stream %s has %d shards, 0 to %d: there is no shard %d", t.Name, t.Shards, t.Shards-1, n)
-}
-
 // Explain adds the stream's name and incarnation to an error that says it was deleted.
 func (t *Target) Explain(err error) error { return NameDeleted(t.Name, t.Incarnation, err) }
 

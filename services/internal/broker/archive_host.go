@@ -122,7 +122,7 @@ func (s archiveShard) Status() archive.Status {
 	defer s.mu.Unlock()
 	st := archive.Status{
 		View: s.durable.View(), Gone: s.gone, Number: s.number, Lineage: s.durable.Lineage(),
-		Row: s.row, Visible: s.seen, Readers: int(s.readers), Config: s.config(),
+		Row: s.row, Visible: s.seen, Readers: int(s.readers), Config: *s.config(),
 	}
 	st.ConfirmedMark, st.ConfirmedNext = s.durable.ConfirmedManifest()
 	return st

@@ -128,5 +128,5 @@ func (s *shard) knownStream() (Stream, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	row, known := s.settings.row(s.id)
-	return Stream{StreamRow: row, Effective: s.config()}, known && s.gone == nil
+	return Stream{StreamRow: row, Effective: *s.config()}, known && s.gone == nil
 }

@@ -81,7 +81,7 @@ func (s *shard) heed(st *Stream) {
 	if st.Revision < s.streamAt {
 		return
 	}
-	s.archive.Configured(s.config(), st.Effective)
+	s.archive.Configured(*s.config(), st.Effective)
 	marked := st.Effective.Table && !s.config().Table
 	s.settings = s.b.facts.of(st)
 	if marked && s.serving.Load() {
@@ -92,12 +92,12 @@ func (s *shard) heed(st *Stream) {
 	}
 }
 
-// config is what holds for the shard's stream. s.mu is held.
-func (s *shard) config() catalog.StreamConfig {
+// config is what holds for the shard's stream. It is shared and read-only. s.mu is held.
+func (s *shard) config() *catalog.StreamConfig {
 	if !s.settings.known() {
-		return s.b.opts.Defaults
+		return &s.b.opts.Defaults
 	}
-	return s.settings.common.effective
+	return &s.settings.common.effective
 }
 
 func newShard(b *Broker, id meta.ShardID, number wal.ShardNumber, d *replica.Durable) *shard {

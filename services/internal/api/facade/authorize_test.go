@@ -152,8 +152,9 @@ func setNames(v reflect.Value, name string) {
 	case v.Type() == reflect.TypeFor[groupapi.GroupRef](), v.Type() == reflect.TypeFor[groupapi.MemberCommitRequest](),
 		v.Type() == reflect.TypeFor[groupapi.StampRequest](), v.Type() == reflect.TypeFor[groupapi.ProgressRequest]():
 		v.FieldByName("Group").SetString(name + "/g")
-	case v.Type() == reflect.TypeFor[api.Stream]():
-		v.FieldByName("Name").Set(reflect.ValueOf(meta.StreamName{Namespace: "a", Name: "b"}))
+	case v.Type() == reflect.TypeFor[*api.Stream]():
+		v.Set(reflect.ValueOf(new(api.Stream)))
+		v.Elem().FieldByName("Name").Set(reflect.ValueOf(meta.StreamName{Namespace: "a", Name: "b"}))
 	case v.Type() == reflect.TypeFor[transactionapi.AbortRequest]():
 		v.FieldByName("ID").SetString(name + "/id")
 	case v.Type() == reflect.TypeFor[transactionapi.TransactionProducer]():

@@ -115,67 +115,92 @@ func (s Records) Append(ctx context.Context, by api.Caller, r AppendRequest) (ou
 	if err != nil {
 		return out, err
 	}
-	out, err = s.appendOrForward(ctx, by, &t, &r)
-	out.Shards = t.Shards
-	return out, err
+	return s.appendOrForward(ctx, by, &t.Stream, &r)
 }
 
 // AppendFound is [Records.Append] to a stream that streamapi.Streams.Lookup has just returned. It saves
 // resolving r.Stream, which must name that stream and its incarnation.
-func (s Records) AppendFound(ctx context.Context, by api.Caller, st api.Stream, r AppendRequest) (out AppendResult, err error) {
+func (s Records) AppendFound(ctx context.Context, by api.Caller, st *api.Stream, r AppendRequest) (out AppendResult, err error) {
 	defer s.core.Complete(ctx, &err)
-	t := api.Target{Stream: st}
-	if err := s.core.AuthorizeName(ctx, by, access.Append, t.Name); err != nil {
+	if err := s.core.AuthorizeName(ctx, by, access.Append, st.Name); err != nil {
 		return out, err
 	}
-	if err := s.core.Renew(ctx, &t); err != nil {
-		return out, err
+	if st.Config.Expires() {
+		if err := s.core.CheckExpiry(ctx, &st.StreamRow, true); err != nil {
+			return out, api.NameDeleted(st.Name, st.Incarnation, err)
+		}
 	}
-	return s.appendOrForward(ctx, by, &t, &r)
+	return s.appendOrForward(ctx, by, st, &r)
 }
 
-// appendOrForward appends for an authorized caller, here or on the shard's leader.
-func (s Records) appendOrForward(ctx context.Context, by api.Caller, t *api.Target, r *AppendRequest) (AppendResult, error) {
-	var prepared preparedAppend
-	out, err := s.appendTo(ctx, by, t, r, &prepared)
+// appendOrForward appends for an authorized caller, here or on the shard's leader. It does not change the stream.
+//
+// A stream has over a kilobyte, and each HTTP connection keeps the stack that an append needs. The functions from
+// here to the broker therefore hold no stream by value, and leave the rare steps to other functions.
+func (s Records) appendOrForward(ctx context.Context, by api.Caller, st *api.Stream, r *AppendRequest) (AppendResult, error) {
+	prepared := preparedAppend{stream: st}
+	out, err := s.appendTo(ctx, by, r, &prepared)
 	if err != nil && r.Stream.Incarnation == nil && api.DeletedAndNotApplied(err) {
 		// The caller means whichever stream has the name, so look it up again, once.
-		s.broker.Streams().Forget(t.Name)
-		if *t, err = s.core.Resolve(ctx, by, access.Append, t.Name, 0); err != nil {
+		if prepared.stream, err = s.resolveAgain(ctx, by, st.Name); err != nil {
 			return out, err
 		}
-		out, err = s.appendTo(ctx, by, t, r, &prepared)
+		out, err = s.appendTo(ctx, by, r, &prepared)
 	}
-	if err == nil {
-		if r.Close && out.Closed {
-			s.noteClosed(ctx, t)
-		}
-		return out, nil
+	if err != nil {
+		out, err = s.forwardAppend(ctx, by, r, &prepared, err)
+	} else if r.Close && out.Closed {
+		s.noteClosed(ctx, prepared.stream)
 	}
-	return api.OrForward(s.core, by, out, t.Explain(err), func(leader Forwarder) (AppendResult, error) {
+	out.Shards = prepared.stream.Shards
+	return out, err
+}
+
+// resolveAgain returns the stream that has a name now.
+func (s Records) resolveAgain(ctx context.Context, by api.Caller, name meta.StreamName) (*api.Stream, error) {
+	s.broker.Streams().Forget(name)
+	t, err := s.core.Resolve(ctx, by, access.Append, name, 0)
+	return &t.Stream, err
+}
+
+// covering returns a copy of a stream after [api.Core.Cover].
+func (s Records) covering(ctx context.Context, st *api.Stream, shard uint32) (*api.Stream, error) {
+	t := &api.Target{Stream: *st}
+	if err := s.core.Cover(ctx, t, shard); err != nil {
+		return st, err
+	}
+	return &t.Stream, nil
+}
+
+// forwardAppend sends an append that has failed here to the shard's leader, if the failure names one.
+func (s Records) forwardAppend(ctx context.Context, by api.Caller, r *AppendRequest, prepared *preparedAppend, failure error) (AppendResult, error) {
+	failure = api.NameDeleted(prepared.stream.Name, prepared.stream.Incarnation, failure)
+	return api.OrForward(s.core, by, AppendResult{}, failure, func(leader Forwarder) (AppendResult, error) {
 		onward := *r
 		onward.Shard, onward.Batch, onward.Records = new(prepared.shard), prepared.batch, nil
 		return leader.Append(ctx, onward)
 	})
 }
 
-// preparedAppend is the shard and the encoded batch that an append request came to.
+// preparedAppend is the stream, the shard and the encoded batch that an append request came to.
 type preparedAppend struct {
-	shard uint32
-	batch []byte
+	stream *api.Stream
+	shard  uint32
+	batch  []byte
 }
 
-// appendTo appends to a resolved stream. It fills in prepared before it calls the broker.
-func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
+// appendTo appends to prepared.stream. It fills in the rest of prepared before it calls the broker.
+func (s Records) appendTo(ctx context.Context, by api.Caller, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
 	level, err := r.Ack.level()
 	if err != nil {
 		return AppendResult{}, err
 	}
-	if r.Shard != nil {
-		if err := s.core.Cover(ctx, t, *r.Shard); err != nil {
+	if r.Shard != nil && *r.Shard >= prepared.stream.Shards {
+		if prepared.stream, err = s.covering(ctx, prepared.stream, *r.Shard); err != nil {
 			return AppendResult{}, err
 		}
 	}
+	t := prepared.stream
 	if r.Close {
 		if err := s.authorizeClose(ctx, by, t); err != nil {
 			return AppendResult{}, err
@@ -193,9 +218,9 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *
 	if err != nil {
 		return AppendResult{}, err
 	}
-	*prepared = preparedAppend{id.Shard, data}
+	prepared.shard, prepared.batch = id.Shard, data
 	charge := func() error { return s.core.ChargeIn(ctx, by, t.Name.Namespace, len(data)) }
-	if err := s.admitAppend(ctx, admission{stream: &t.Stream, shard: id.Shard, batch: data, closes: r.onlyCloses()}, charge); err != nil {
+	if err := s.admitAppend(ctx, admission{stream: t, shard: id.Shard, batch: data, closes: r.onlyCloses()}, charge); err != nil {
 		return AppendResult{}, err
 	}
 
@@ -272,7 +297,7 @@ func (s Records) throttle(ctx context.Context) (context.Context, context.CancelF
 }
 
 // batchOf returns the encoded batch of a request.
-func (s Records) batchOf(t *api.Target, r *AppendRequest) ([]byte, error) {
+func (s Records) batchOf(t *api.Stream, r *AppendRequest) ([]byte, error) {
 	switch {
 	case r.Batch != nil && len(r.Records) > 0:
 		return nil, meta.Invalidf("both batch and records are set: send one of them")
@@ -282,7 +307,7 @@ func (s Records) batchOf(t *api.Target, r *AppendRequest) ([]byte, error) {
 	return s.encode(t, r.Records, batch.None, batch.NoProducer())
 }
 
-func (s Records) encode(t *api.Target, records []batch.Record, compression batch.Compression, producer batch.Producer) ([]byte, error) {
+func (s Records) encode(t *api.Stream, records []batch.Record, compression batch.Compression, producer batch.Producer) ([]byte, error) {
 	if len(records) == 0 {
 		return nil, meta.Invalidf("an append needs at least one record, or a batch")
 	}
@@ -301,17 +326,17 @@ func (s Records) encode(t *api.Target, records []batch.Record, compression batch
 
 // keysHaveMoved reports whether a division among that many shards differs from the stream's first one. An expected
 // offset may then have been read in another shard than the one of its key.
-func keysHaveMoved(t *api.Target, shards uint32) bool {
+func keysHaveMoved(t *api.Stream, shards uint32) bool {
 	growths := t.Growths()
 	return len(growths) > 0 && shards > growths[0].Shards
 }
 
-func errOffsetNeedsShard(t *api.Target) error {
+func errOffsetNeedsShard(t *api.Stream) error {
 	return meta.Invalidf("stream %s has gained shards, so a key may have moved: an append with an expected offset must name its shard", t.Name)
 }
 
 // chooseShard returns the shard that a request names, or else the one that its keys hash to.
-func chooseShard(t *api.Target, r *AppendRequest) (meta.ShardID, error) {
+func chooseShard(t *api.Stream, r *AppendRequest) (meta.ShardID, error) {
 	switch {
 	case r.Shard != nil:
 		return t.CheckShard(*r.Shard)

@@ -55,7 +55,7 @@ func (s Records) CloseStream(ctx context.Context, by api.Caller, r CloseStreamRe
 
 // authorizeClose guards the close of a shard, which permanently ends the appends of all writers. The protocol of streams
 // over HTTP makes it a part of an append, so the streams that it has created need no further right.
-func (s Records) authorizeClose(ctx context.Context, by api.Caller, t *api.Target) error {
+func (s Records) authorizeClose(ctx context.Context, by api.Caller, t *api.Stream) error {
 	if strings.HasPrefix(t.Request, api.HTTPRequestPrefix) {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (s Records) authorizeClose(ctx context.Context, by api.Caller, t *api.Targe
 
 // noteClosed records in the catalog that an append has closed a stream's only shard. The append
 // has succeeded in any case, so a failure is only logged.
-func (s Records) noteClosed(ctx context.Context, t *api.Target) {
+func (s Records) noteClosed(ctx context.Context, t *api.Stream) {
 	if t.Shards > 1 || t.Config.Closed {
 		return
 	}

@@ -130,8 +130,8 @@ func (s Records) Produce(ctx context.Context, by api.Caller, r ProduceRequest) (
 	if err != nil {
 		return out, err
 	}
-	if r.ExpectedOffset != nil && r.Shard == nil && keysHaveMoved(&t, uint32(len(producer.sequences))) {
-		return out, errOffsetNeedsShard(&t)
+	if r.ExpectedOffset != nil && r.Shard == nil && keysHaveMoved(&t.Stream, uint32(len(producer.sequences))) {
+		return out, errOffsetNeedsShard(&t.Stream)
 	}
 	shards, parts, err := producer.divide(&r)
 	if err != nil {
@@ -149,7 +149,7 @@ func (s Records) Produce(ctx context.Context, by api.Caller, r ProduceRequest) (
 		}
 		a := AppendRequest{Stream: t.Ref(), Shard: new(uint32(shard)), Ack: r.Ack, ExpectedOffset: r.ExpectedOffset, FenceToken: r.FenceToken, Relaxed: true}
 		a.NotBefore = producer.notBefore
-		a.Batch, err = s.encode(&t, records, compression, batch.Producer{ID: producer.ID, Sequence: int32(producer.sequences[shard])})
+		a.Batch, err = s.encode(&t.Stream, records, compression, batch.Producer{ID: producer.ID, Sequence: int32(producer.sequences[shard])})
 		if err == nil && len(records) < len(r.Records) { // A bad record must keep those of the other shards out too.
 			err = s.validateBatch(ctx, &t.Stream, *a.Shard, a.Batch, true)
 		}
@@ -242,7 +242,7 @@ func (s Records) findProducer(ctx context.Context, by api.Caller, r *ProduceRequ
 // appendParts appends to several shards at once.
 func (s Records) appendParts(ctx context.Context, by api.Caller, t api.Target, parts []AppendRequest) ([]AppendResult, error) {
 	if len(parts) == 1 {
-		result, err := s.appendOrForward(ctx, by, &t, &parts[0])
+		result, err := s.appendOrForward(ctx, by, &t.Stream, &parts[0])
 		return []AppendResult{result}, err
 	}
 	if tenant := s.core.Quotas.Tenant(t.Name.Namespace); tenant != nil && len(parts) > 1 {
@@ -252,7 +252,7 @@ func (s Records) appendParts(ctx context.Context, by api.Caller, t api.Target, p
 	deadline := time.Now().Add(s.core.Throttle)
 	results, err := api.InParallel(len(parts), func(i int) (result AppendResult, _ error) {
 		result, failures[i] = api.RunPart(ctx, s.core, by, deadline, func(by api.Caller) (AppendResult, error) {
-			return s.appendOrForward(ctx, by, new(t), &parts[i])
+			return s.appendOrForward(ctx, by, &t.Stream, &parts[i])
 		})
 		return result, failures[i]
 	})

@@ -27,14 +27,32 @@ type LookupRequest struct {
 
 // Lookup returns a stream, which may have been deleted or changed a few seconds ago. The other
 // operation should therefore name the incarnation. Lookup does not renew a TTL.
-func (s Streams) Lookup(ctx context.Context, by api.Caller, r LookupRequest) (api.Stream, error) {
+// Requests share the result, so the caller must not change it.
+func (s Streams) Lookup(ctx context.Context, by api.Caller, r LookupRequest) (*api.Stream, error) {
 	n, want, err := s.core.AuthorizeStream(ctx, by, r.Verb, r.Stream)
 	if err != nil {
-		return api.Stream{}, err
+		return nil, err
 	}
 	if r.Fresh {
 		s.broker.Streams().Forget(n)
+	} else if st := s.broker.Streams().Shared(n, want); st != nil && !s.broker.Expiry().Due(&st.StreamRow) {
+		return st, nil
 	}
+	// The catalog needs 64 KiB of stack, which the goroutine of the caller's connection would keep.
+	st := new(api.Stream)
+	var worker api.Workers
+	worker.Go(func() (err error) {
+		*st, err = s.resolveOrCreate(ctx, by, r, n, want)
+		return err
+	})
+	if err := worker.Wait(); err != nil {
+		return nil, err
+	}
+	return st, nil
+}
+
+// resolveOrCreate is the part of [Streams.Lookup] that may need the catalog.
+func (s Streams) resolveOrCreate(ctx context.Context, by api.Caller, r LookupRequest, n meta.StreamName, want meta.Incarnation) (api.Stream, error) {
 	t, missing := s.core.ResolveAs(ctx, by, access.Describe, n, want, r.Verb == access.Append)
 	if r.Create == nil || want != 0 || !errors.Is(missing, meta.ErrNotFound) {
 		return t.Stream, missing

@@ -38,7 +38,7 @@ func (x *exchange) append() error {
 			return contentType, err
 		}
 	}
-	return x.withStream(lookup, func(st api.Stream) error { return x.appendTo(&st, &a, body) })
+	return x.withStream(lookup, func(st *api.Stream) error { return x.appendTo(st, &a, body) })
 }
 
 func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error {
@@ -126,7 +126,7 @@ func (x *exchange) store(st *api.Stream, r recordapi.AppendRequest) (result reco
 		effect = api.Idempotent
 	}
 	err = x.server.retry(x.ctx, requestPatience, effect, func() (err error) {
-		if result, err = x.server.api.Records.AppendFound(x.ctx, x.caller, *st, r); err != nil && api.Classify(err).Class.IsOutage() {
+		if result, err = x.server.api.Records.AppendFound(x.ctx, x.caller, st, r); err != nil && api.Classify(err).Class.IsOutage() {
 			x.charges.Refund() // The next attempt is charged again.
 		}
 		return err

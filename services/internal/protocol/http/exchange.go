@@ -143,8 +143,8 @@ func (x *exchange) end() {
 	}
 }
 
-// lookup returns the request's stream, from the broker's cache unless r.Fresh is set.
-func (x *exchange) lookup(r streamapi.LookupRequest) (st api.Stream, err error) {
+// lookup returns the request's stream, from the broker's cache unless r.Fresh is set. Requests share it.
+func (x *exchange) lookup(r streamapi.LookupRequest) (st *api.Stream, err error) {
 	r.Stream = api.StreamRef{Name: x.name, Incarnation: x.incarnation}
 	err = x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {
 		st, err = x.server.api.Streams.Lookup(x.ctx, x.caller, r)
@@ -155,7 +155,7 @@ func (x *exchange) lookup(r streamapi.LookupRequest) (st api.Stream, err error) 
 
 // withStream calls f with the request's stream. The cached stream may have been replaced through
 // another broker, so f is called again with the catalog's if its error may be due to that.
-func (x *exchange) withStream(r streamapi.LookupRequest, f func(api.Stream) error) error {
+func (x *exchange) withStream(r streamapi.LookupRequest, f func(*api.Stream) error) error {
 	for {
 		st, err := x.lookup(r)
 		if err != nil {

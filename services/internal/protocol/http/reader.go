@@ -35,13 +35,13 @@ func (r *reader) open(offset string, live, sse bool) (c *chunk, err error) {
 		x.incarnation = &from.incarnation
 	}
 	lookup := streamapi.LookupRequest{Verb: access.Read, Create: func() (string, error) { return "", nil }}
-	err = x.withStream(lookup, func(st api.Stream) error {
+	err = x.withStream(lookup, func(st *api.Stream) error {
 		shard, err := x.shard(st.Shards)
 		if err != nil {
 			return err
 		}
-		r.source = source{st.Shard(shard), formatOf(&st), sse, st.Config.IsFeed(), x.server.api.RenewalInterval(&st)}
-		r.contentType = contentTypeOf(&st)
+		r.source = source{st.Shard(shard), formatOf(st), sse, st.Config.IsFeed(), x.server.api.RenewalInterval(st)}
+		r.contentType = contentTypeOf(st)
 		if x.query.format != 0 {
 			r.source.format, r.contentType = x.query.format, typeJSON
 		}

@@ -126,15 +126,15 @@ func (x *exchange) confirmExisting(c *creation) error {
 	if err != nil {
 		return err
 	}
-	if have := contentTypeOf(&st); mediaType(have) != mediaType(c.contentType) {
+	if have := contentTypeOf(st); mediaType(have) != mediaType(c.contentType) {
 		return refuse(http.StatusConflict, "stream %s exists with Content-Type %.100q: send that type, or delete the stream first", st.Name, have)
 	}
-	if !c.matchesExpiry(&st) {
+	if !c.matchesExpiry(st) {
 		return refuse(http.StatusConflict, "stream %s exists with another TTL or expiry time: HEAD shows them", st.Name)
 	}
-	ends, err := x.endsForWriter(&st)
+	ends, err := x.endsForWriter(st)
 	if err == nil && c.hasContent() && ends.Tail == 0 && !ends.Closed && strings.HasPrefix(st.Request, c.digest) {
-		ends, err = x.storeInitial(&st, c)
+		ends, err = x.storeInitial(st, c)
 	}
 	switch {
 	case err != nil:
@@ -144,7 +144,7 @@ func (x *exchange) confirmExisting(c *creation) error {
 	case c.closed && !ends.Closed:
 		return refuse(http.StatusConflict, "stream %s exists and is open: close it with POST and the header %s: true", st.Name, headerClosed)
 	}
-	x.writeDescription(http.StatusOK, &st, ends)
+	x.writeDescription(http.StatusOK, st, ends)
 	return nil
 }
 
@@ -165,10 +165,10 @@ func (x *exchange) discardIfRefused(err error, st *api.Stream) {
 
 // describe answers HEAD.
 func (x *exchange) describe() error {
-	return x.withStream(streamapi.LookupRequest{Verb: access.Read}, func(st api.Stream) error {
-		ends, err := x.ends(x.caller, &st)
+	return x.withStream(streamapi.LookupRequest{Verb: access.Read}, func(st *api.Stream) error {
+		ends, err := x.ends(x.caller, st)
 		if err == nil {
-			x.writeDescription(http.StatusOK, &st, ends)
+			x.writeDescription(http.StatusOK, st, ends)
 		}
 		return err
 	})
