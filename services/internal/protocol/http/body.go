@@ -30,7 +30,8 @@ func (x *exchange) readBody() ([]byte, error) {
 		limit = int(r.ContentLength) + 1
 	}
 	var body []byte
-	deadline := bodyDeadline{w: x.w}
+	deadline := &x.upload
+	deadline.w = x.w
 	for len(body) <= maxBody {
 		if len(body) == cap(body) {
 			size := min(max(2*len(body), firstRead), limit)

@@ -57,6 +57,7 @@ type exchange struct {
 	release func() // Of the admission; nil before it.
 	charges api.Call
 	memory  budget.Share
+	upload  bodyDeadline
 
 	// incarnation is that of the offset in the request; nil if the request has none.
 	incarnation *meta.Incarnation

@@ -43,6 +43,8 @@ type Server struct {
 	fanouts fanouts
 	metrics metrics
 	bodies  batch.Pool // For the responses of reads.
+
+	sameOrigin []string // The value of a header, which all responses share.
 }
 
 // New returns a server. Its goroutines end with its requests.
@@ -50,7 +52,7 @@ func New(o Options) *Server {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	o.Memory = cmp.Or(o.Memory, new(budget.Pool))
 	o.MemoryLimit = cmp.Or(o.MemoryLimit, 256<<20)
-	s := &Server{opts: o, api: o.Service, metrics: newMetrics(o.Registry)}
+	s := &Server{opts: o, api: o.Service, metrics: newMetrics(o.Registry), sameOrigin: []string{"same-origin"}}
 	s.fanouts = fanouts{server: s, running: map[fanoutKey]*fanout{}}
 	context.AfterFunc(s.api.Draining(), s.fanouts.wakeAll)
 	return s
@@ -68,7 +70,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength != 0 { // This also bounds the wait for the body of a refused request.
 		_ = http.NewResponseController(w).SetReadDeadline(began.Add(uploadLimit))
 	}
-	w.Header()["Cross-Origin-Resource-Policy"] = []string{"same-origin"}
+	w.Header()["Cross-Origin-Resource-Policy"] = s.sameOrigin
 
 	op, err := x.parse()
 	if err == nil {

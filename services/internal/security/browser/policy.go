@@ -79,12 +79,15 @@ func (p *Policy) Protect(port Port, next http.Handler) http.Handler {
 		r.Header.Del("Sec-Fetch-Site")
 		next.ServeHTTP(w, r)
 	}))
+	// All responses share these values. The methods of http.Header replace a full slice, and never write into it.
+	noSniff, sandbox, noStore := []string{"nosniff"}, []string{"sandbox; default-src 'none'"}, []string{"no-store"}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Any response may hold stored bytes. A handler that serves a page replaces the policy.
-		w.Header().Set("X-Content-Type-Options", "nosniff")
-		w.Header().Set("Content-Security-Policy", "sandbox; default-src 'none'")
+		h := w.Header()
+		h["X-Content-Type-Options"] = noSniff
+		h["Content-Security-Policy"] = sandbox
 		// Some shared caches store a response although its request had a token, unless it forbids that.
-		w.Header().Set("Cache-Control", "no-store")
+		h["Cache-Control"] = noStore
 		if reason := p.refusal(port, r); reason != "" {
 			http.Error(w, reason, http.StatusForbidden)
 		} else if len(r.Header["Origin"]) > 0 {
@@ -97,12 +100,12 @@ func (p *Policy) Protect(port Port, next http.Handler) http.Handler {
 
 // refusal returns why a request is refused, or "".
 func (p *Policy) refusal(port Port, r *http.Request) string {
-	ownHost := ""
-	if port.Tokens || isLocalhost(hostName(r.Host)) { // Otherwise a rebound page would pass as the server's own.
-		ownHost = r.Host
-	}
 	given := r.Header["Origin"]
 	for _, o := range given {
+		ownHost := ""
+		if port.Tokens || isLocalhost(hostName(r.Host)) { // Otherwise a rebound page would pass as the server's own.
+			ownHost = r.Host
+		}
 		if !p.origins.allow(o, ownHost) {
 			return fmt.Sprintf("origin %.50q is not allowed: add it to the server's --allowed-origins", o)
 		}
