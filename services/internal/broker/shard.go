@@ -166,15 +166,7 @@ func (s *shard) stepOnly(in replica.Input) {
 		s.b.events.alarm(s.id, ready.Alarm)
 	}
 	if ready.Changed {
-		st := s.awake.Status()
-		s.archive.RoleChanged(&st)
-		s.noteElection(&st)
-		s.noteServing(&st)
-		s.b.cursors.Changed(s.id)
-		s.b.events.role(s.id, st)
-		if s.attempt != nil {
-			s.attempt.changed()
-		}
+		s.statusChanged()
 	}
 	if failed != nil {
 		s.b.storageFailed(failed)
@@ -183,6 +175,19 @@ func (s *shard) stepOnly(in replica.Input) {
 	if s.others != nil {
 		s.noteCommits(ready.Committed != nil)
 		s.watchTime()
+	}
+}
+
+// statusChanged tells the other parts of the broker about the core's new status. s.mu is held.
+func (s *shard) statusChanged() {
+	st := s.awake.Status()
+	s.archive.RoleChanged(&st)
+	s.noteElection(&st)
+	s.noteServing(&st)
+	s.b.cursors.Changed(s.id)
+	s.b.events.role(s.id, st)
+	if s.attempt != nil {
+		s.attempt.changed()
 	}
 }
 

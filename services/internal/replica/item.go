@@ -52,6 +52,22 @@ func itemOf(e *entry.Entry) (item, error) {
 	switch e.Kind {
 	case entry.Batch:
 		it.batch, err = parseBatch(e.Payload)
+	case entry.Note:
+		it.cmd = &command{}
+		it.cmd.note, err = entry.DecodeNote(e.Payload)
+	default:
+		err = it.decodeCommand(e)
+	}
+	if err != nil {
+		return it, meta.Errorf(meta.ErrCorrupt, "entry LSN %d: %w", e.LSN, err)
+	}
+	return it, nil
+}
+
+// decodeCommand decodes the entries that are no part of an append. Their payloads need much stack, which the
+// goroutine of every appending connection would otherwise keep.
+func (it *item) decodeCommand(e *entry.Entry) (err error) {
+	switch e.Kind {
 	case entry.Open:
 		_, err = entry.DecodeOpen(e.Payload)
 	case entry.Fence:
@@ -85,9 +101,6 @@ func itemOf(e *entry.Entry) (item, error) {
 	case entry.Evict:
 		it.cmd = &command{}
 		it.cmd.keep, err = entry.DecodeEvict(e.Payload)
-	case entry.Note:
-		it.cmd = &command{}
-		it.cmd.note, err = entry.DecodeNote(e.Payload)
 	case entry.Transaction:
 		d := entry.NewDecoder(e.Payload)
 		it.cmd = &command{transaction: participant.TakeEntry(d)}
@@ -97,10 +110,7 @@ func itemOf(e *entry.Entry) (item, error) {
 			err = meta.Errorf(meta.ErrCorrupt, "close entry has a payload of %d bytes", len(e.Payload))
 		}
 	}
-	if err != nil {
-		return it, meta.Errorf(meta.ErrCorrupt, "entry LSN %d: %w", e.LSN, err)
-	}
-	return it, nil
+	return err
 }
 
 // records is how many offsets the entry takes.

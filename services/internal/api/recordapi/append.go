@@ -125,10 +125,8 @@ func (s Records) AppendFound(ctx context.Context, by api.Caller, st *api.Stream,
 	if err := s.core.AuthorizeName(ctx, by, access.Append, st.Name); err != nil {
 		return out, err
 	}
-	if st.Config.Expires() {
-		if err := s.core.CheckExpiry(ctx, &st.StreamRow, true); err != nil {
-			return out, api.NameDeleted(st.Name, st.Incarnation, err)
-		}
+	if err := s.core.CheckExpiry(ctx, &st.StreamRow, true); err != nil {
+		return out, api.NameDeleted(st.Name, st.Incarnation, err)
 	}
 	return s.appendOrForward(ctx, by, st, &r)
 }
@@ -177,38 +175,53 @@ func (s Records) forwardAppend(ctx context.Context, by api.Caller, r *AppendRequ
 	failure = api.NameDeleted(prepared.stream.Name, prepared.stream.Incarnation, failure)
 	return api.OrForward(s.core, by, AppendResult{}, failure, func(leader Forwarder) (AppendResult, error) {
 		onward := *r
-		onward.Shard, onward.Batch, onward.Records = new(prepared.shard), prepared.batch, nil
+		onward.Shard, onward.Batch, onward.Records = new(prepared.id.Shard), prepared.append.Batch, nil
 		return leader.Append(ctx, onward)
 	})
 }
 
-// preparedAppend is the stream, the shard and the encoded batch that an append request came to.
+// preparedAppend is the stream, the shard and the input of the broker that an append request came to.
 type preparedAppend struct {
 	stream *api.Stream
-	shard  uint32
-	batch  []byte
+	id     meta.ShardID
+	append broker.Append
 }
 
 // appendTo appends to prepared.stream. It fills in the rest of prepared before it calls the broker.
 func (s Records) appendTo(ctx context.Context, by api.Caller, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
-	level, err := r.Ack.level()
+	err := s.prepareAppend(ctx, by, r, prepared)
 	if err != nil {
 		return AppendResult{}, err
 	}
+	var result broker.Result
+	if prepared.append.Level == replica.None {
+		result, err = s.appendUnacknowledged(ctx, prepared.id, prepared.append)
+	} else {
+		result, err = s.appendAcknowledged(ctx, prepared.id, &prepared.append)
+	}
+	return appendResult(prepared.id, prepared.append.Level, result), err
+}
+
+// prepareAppend checks and admits a request, and encodes its batch.
+func (s Records) prepareAppend(ctx context.Context, by api.Caller, r *AppendRequest, prepared *preparedAppend) error {
+	level, err := r.Ack.level()
+	if err != nil {
+		return err
+	}
 	if r.Shard != nil && *r.Shard >= prepared.stream.Shards {
 		if prepared.stream, err = s.covering(ctx, prepared.stream, *r.Shard); err != nil {
-			return AppendResult{}, err
+			return err
 		}
 	}
 	t := prepared.stream
 	if r.Close {
 		if err := s.authorizeClose(ctx, by, t); err != nil {
-			return AppendResult{}, err
+			return err
 		}
 	}
 	id, err := chooseShard(t, r)
 	if err != nil {
-		return AppendResult{}, err
+		return err
 	}
 	var data []byte
 	note, err := s.noteOf(r)
@@ -216,53 +229,33 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, r *AppendRequest, 
 		data, err = s.batchOf(t, r)
 	}
 	if err != nil {
-		return AppendResult{}, err
+		return err
 	}
-	prepared.shard, prepared.batch = id.Shard, data
-	charge := func() error { return s.core.ChargeIn(ctx, by, t.Name.Namespace, len(data)) }
-	if err := s.admitAppend(ctx, admission{stream: t, shard: id.Shard, batch: data, closes: r.onlyCloses()}, charge); err != nil {
-		return AppendResult{}, err
-	}
-
-	a := broker.Append{
+	prepared.id = id
+	prepared.append = broker.Append{
 		Batch:      data,
 		Note:       note,
 		Level:      level,
 		Conditions: broker.Conditions{FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset},
 		Producer:   broker.ProducerRules{Relaxed: r.Relaxed, NotBefore: r.NotBefore},
 	}
-	if r.Transaction != "" {
-		if note != nil || r.Batch == nil {
-			return AppendResult{}, meta.Invalidf("an append in a transaction needs a batch, and can have no writer, stream sequence or close")
-		}
-		if err := s.transactions.Enlist(ctx, by, id, &a, r.Transaction, false); err != nil {
-			return AppendResult{}, err
-		}
+	charge := func() error { return s.core.ChargeIn(ctx, by, t.Name.Namespace, len(data)) }
+	if err := s.admitAppend(ctx, admission{stream: t, shard: id.Shard, batch: data, closes: r.onlyCloses()}, charge); err != nil {
+		return err
 	}
-	if level == replica.None {
-		result, err := s.appendUnacknowledged(ctx, id, a)
-		return appendResult(id, level, result), err
+	if r.Transaction == "" {
+		return nil
 	}
-	type outcome struct {
-		result broker.Result
-		err    error
+	if note != nil || r.Batch == nil {
+		return meta.Invalidf("an append in a transaction needs a batch, and can have no writer, stream sequence or close")
 	}
-	answered := make(chan outcome, 1)
-	if err := s.propose(ctx, id, a, func(r broker.Result, err error) { answered <- outcome{r, err} }); err != nil {
-		return AppendResult{}, err
-	}
-	select {
-	case o := <-answered:
-		return appendResult(id, level, o.result), o.err
-	case <-ctx.Done():
-		return AppendResult{}, meta.Errorf(meta.ErrUnknown, "the batch was not acknowledged in time and may be stored: %w", context.Cause(ctx))
-	}
+	return s.transactions.Enlist(ctx, by, id, &prepared.append, r.Transaction, false)
 }
 
 // appendUnacknowledged appends with [AckNone]. It reports only refusals that are known at once.
 func (s Records) appendUnacknowledged(ctx context.Context, id meta.ShardID, a broker.Append) (broker.Result, error) {
 	refused := make(chan error, 1)
-	err := s.propose(ctx, id, a, func(_ broker.Result, err error) { refused <- err })
+	err := s.propose(ctx, id, &a, func(_ broker.Result, err error) { refused <- err })
 	select {
 	case err = <-refused:
 	default:
@@ -275,15 +268,15 @@ func (s Records) appendUnacknowledged(ctx context.Context, id meta.ShardID, a br
 }
 
 // propose gives a batch to the broker. Few appends have to wait, and only those pay for a timer.
-func (s Records) propose(ctx context.Context, id meta.ShardID, a broker.Append, done func(broker.Result, error)) error {
+func (s Records) propose(ctx context.Context, id meta.ShardID, a *broker.Append, done func(broker.Result, error)) error {
 	a.Admission.NoWait = true
-	if err := s.broker.Append(ctx, id, a, done); !errors.Is(err, broker.ErrWouldWait) {
+	if err := s.broker.Append(ctx, id, *a, done); !errors.Is(err, broker.ErrWouldWait) {
 		return err
 	}
 	ctx, cancel := s.throttle(ctx)
 	defer cancel()
 	a.Admission.NoWait = false
-	return s.broker.Append(ctx, id, a, done)
+	return s.broker.Append(ctx, id, *a, done)
 }
 
 // throttle bounds the wait for space in the logs. The wait ends shortly before the caller's

@@ -2,6 +2,7 @@ package recordapi
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -43,6 +44,7 @@ type state struct {
 	unfinished   UnfinishedFunc
 	presigner    bucket.Presigner
 	codec        *api.BatchCodec
+	answerSlots  sync.Pool // Of *answerSlot.
 
 	barriers       *ttlcache.Cache[barrierKey, *barrier]
 	secretSegments *ttlcache.Cache[string, bool]              // The results of mayHoldSecret, by key.
@@ -62,6 +64,7 @@ func New(core *api.Core, o Options) Service {
 		core: core, broker: core.Broker, catalog: core.Catalog,
 		transactions: o.Transactions, feeds: o.Feeds, presigner: o.Presigner, codec: api.NewBatchCodec(core.Memory),
 		unfinished:     o.Unfinished,
+		answerSlots:    sync.Pool{New: newAnswerSlot},
 		barriers:       ttlcache.New[barrierKey, *barrier](keepBarriers, maxBarriers),
 		secretSegments: ttlcache.New[string, bool](time.Hour, 10_000),
 		queued:         ttlcache.New[meta.ShardID, struct{}](10*time.Second, 10_000),

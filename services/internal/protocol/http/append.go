@@ -49,18 +49,14 @@ func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error
 	// end has the fields of a position that a refusal does not carry.
 	end := position{incarnation: st.Incarnation, shard: *r.Shard}
 	if e := a.expected; e != nil {
-		if err := e.checkShard(end.shard); err != nil {
-			return err
-		}
-		ref := api.ShardRef{Stream: r.Stream, Shard: e.shard}
-		if end.lineage, err = x.server.api.Records.CheckLineage(x.ctx, x.caller, ref, e.lineage, e.offset); err != nil {
+		if end.lineage, err = x.checkExpected(&r, e); err != nil {
 			return err
 		}
 		r.ExpectedOffset = &e.offset
 	}
 	result, err := x.store(st, r)
 	if err != nil {
-		x.explainRefusedAppend(api.Classify(err).Details, end, a.writer)
+		x.explainRefusedAppend(err, end, a.writer)
 		return err
 	}
 	x.setEnd(endOf(result), result.Closed)
@@ -76,10 +72,19 @@ func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error
 	return nil
 }
 
+// checkExpected checks that an expected position belongs to the request's shard, and returns the shard's lineage.
+func (x *exchange) checkExpected(r *recordapi.AppendRequest, e *position) (meta.Lineage, error) {
+	if err := e.checkShard(*r.Shard); err != nil {
+		return 0, err
+	}
+	ref := api.ShardRef{Stream: r.Stream, Shard: e.shard}
+	return x.server.api.Records.CheckLineage(x.ctx, x.caller, ref, e.lineage, e.offset)
+}
+
 // appendRequest checks a request against its stream.
 func (x *exchange) appendRequest(st *api.Stream, a *appendHeaders, body []byte) (r recordapi.AppendRequest, err error) {
 	r = recordapi.AppendRequest{
-		Stream: api.StreamRef{Name: x.name, Incarnation: new(st.Incarnation)},
+		Stream: api.StreamRef{Name: x.name, Incarnation: &st.Incarnation},
 		Ack:    a.ack, FenceToken: a.fenceToken, Writer: a.writer, StreamSeq: a.streamSeq, Close: a.close,
 	}
 	shard, err := x.shard(st.Shards)
@@ -143,9 +148,9 @@ func endOf(r recordapi.AppendResult) position {
 }
 
 // explainRefusedAppend sets the headers from which a writer learns how to go on.
-func (x *exchange) explainRefusedAppend(details error, end position, writer *recordapi.Writer) {
+func (x *exchange) explainRefusedAppend(failure error, end position, writer *recordapi.Writer) {
 	h := x.w.Header()
-	switch d := details.(type) {
+	switch d := api.Classify(failure).Details.(type) {
 	case *meta.StreamClosed:
 		end.lineage, end.offset = d.Lineage, d.Tail
 		x.setEnd(end, true)
