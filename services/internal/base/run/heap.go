@@ -19,8 +19,9 @@ const (
 	mostHeadroom  = 256 << 20
 
 	// A collection takes longer the more it has to look through. Beyond cheapScan bytes, collectEvery
-	// grows by perScannedMiB.
-	cheapScan, perScannedMiB = 16 << 20, 150 * time.Millisecond
+	// grows by perScannedMiB. A few thousand busy connections stay below cheapScan: their small requests
+	// take so much time for each allocated byte that more headroom would save little of it.
+	cheapScan, perScannedMiB = 64 << 20, 150 * time.Millisecond
 	// A headroom of mostHeadroom/4 or more is returned to the system after a quietPeriod with at most
 	// quietBytes of allocations, or 1/quietShare of the live heap. Go itself would take minutes.
 	quietPeriod, quietBytes, quietShare = 2 * time.Second, 2 << 20, 32

@@ -32,3 +32,15 @@ func TestACostlyCollectionGetsMoreHeadroom(t *testing.T) {
 		}
 	}
 }
+
+// Two thousand HTTP writers give a collection about 48 MiB to look through, and allocate about 100 MiB a second.
+func TestManyConnectionsGetLittleHeadroom(t *testing.T) {
+	const scanned, perSecond = 48 << 20, 100 << 20
+	got := uint64(scanned)
+	for range 10 {
+		got = headroom(scanned, got, scanned, time.Duration(got)*time.Second/perSecond)
+	}
+	if got > 64<<20 {
+		t.Errorf("the headroom settles at %d MiB, want at most 64", got>>20)
+	}
+}
