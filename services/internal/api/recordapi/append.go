@@ -193,6 +193,9 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, r *AppendRequest, 
 	if err != nil {
 		return AppendResult{}, err
 	}
+	if err := s.admitPrepared(ctx, by, r, prepared); err != nil {
+		return AppendResult{}, err
+	}
 	var result broker.Result
 	if prepared.append.Level == replica.None {
 		result, err = s.appendUnacknowledged(ctx, prepared.id, prepared.append)
@@ -202,7 +205,7 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, r *AppendRequest, 
 	return appendResult(prepared.id, prepared.append.Level, result), err
 }
 
-// prepareAppend checks and admits a request, and encodes its batch.
+// prepareAppend checks a request, and encodes its batch.
 func (s Records) prepareAppend(ctx context.Context, by api.Caller, r *AppendRequest, prepared *preparedAppend) error {
 	level, err := r.Ack.level()
 	if err != nil {
@@ -239,6 +242,12 @@ func (s Records) prepareAppend(ctx context.Context, by api.Caller, r *AppendRequ
 		Conditions: broker.Conditions{FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset},
 		Producer:   broker.ProducerRules{Relaxed: r.Relaxed, NotBefore: r.NotBefore},
 	}
+	return nil
+}
+
+// admitPrepared admits a prepared batch to its shard, and to its transaction if it has one.
+func (s Records) admitPrepared(ctx context.Context, by api.Caller, r *AppendRequest, prepared *preparedAppend) error {
+	t, id, data := prepared.stream, prepared.id, prepared.append.Batch
 	charge := func() error { return s.core.ChargeIn(ctx, by, t.Name.Namespace, len(data)) }
 	if err := s.admitAppend(ctx, admission{stream: t, shard: id.Shard, batch: data, closes: r.onlyCloses()}, charge); err != nil {
 		return err
@@ -246,7 +255,7 @@ func (s Records) prepareAppend(ctx context.Context, by api.Caller, r *AppendRequ
 	if r.Transaction == "" {
 		return nil
 	}
-	if note != nil || r.Batch == nil {
+	if prepared.append.Note != nil || r.Batch == nil {
 		return meta.Invalidf("an append in a transaction needs a batch, and can have no writer, stream sequence or close")
 	}
 	return s.transactions.Enlist(ctx, by, id, &prepared.append, r.Transaction, false)
