@@ -38,8 +38,7 @@ func (s *backgroundService) GetBrokerJobs(ctx context.Context, _ *peerpb.GetBrok
 // BrokerJobs implements facade.Peers.
 func (p *Peers) BrokerJobs(ctx context.Context, of api.Registration) (adminapi.JobReport, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
-	client := peerpb.NewBackgroundPeerServiceClient(to, peer.BaseURL, noGzip())
-	r, err := client.GetBrokerJobs(ctx, &peerpb.GetBrokerJobsRequest{})
+	r, err := p.backgroundPeer.GetBrokerJobs(via(ctx, to), &peerpb.GetBrokerJobsRequest{})
 	if err != nil {
 		return adminapi.JobReport{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}

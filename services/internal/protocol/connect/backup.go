@@ -5,9 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 type backupService struct{ *Server }
@@ -40,7 +38,7 @@ func (s *backupService) RepairDamage(ctx context.Context, r *varvev1.RepairDamag
 func (f *forwarder) RepairDamage(ctx context.Context, r adminapi.RepairDamageRequest) (adminapi.Repair, error) {
 	shard := &varvev1.ShardName{Stream: r.Shard.Stream, Incarnation: uint64(r.Shard.Incarnation), Shard: r.Shard.Shard}
 	m := &varvev1.RepairDamageRequest{Damage: &varvev1.Damage{Subject: &varvev1.Damage_Shard{Shard: shard}}, Apply: r.Apply}
-	out, err := varvev1connect.NewBackupServiceClient(f, peer.BaseURL, noGzip()).RepairDamage(ctx, m)
+	out, err := f.backups.RepairDamage(via(ctx, f), m)
 	return repairIn(out.GetShard()), leaderErrorIn(err)
 }
 

@@ -6,19 +6,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 // This file implements groupapi.Forwarder.
 
-func (f *forwarder) consumers() varvev1connect.ConsumerServiceClient {
-	return varvev1connect.NewConsumerServiceClient(f, peer.BaseURL, noGzip())
-}
-
 func (f *forwarder) JoinGroup(ctx context.Context, r groupapi.JoinRequest) (groupapi.Member, error) {
-	out, err := f.consumers().JoinGroup(ctx, &varvev1.JoinGroupRequest{
+	out, err := f.consumers.JoinGroup(via(ctx, f), &varvev1.JoinGroupRequest{
 		Group: r.Group, Streams: r.Streams, Member: r.Member, Client: r.Client, Incarnations: incarnationsOut(r.Incarnations),
 		SessionTimeout: durationpb.New(r.SessionTimeout), ReleaseTimeout: durationpb.New(r.ReleaseTimeout),
 	})
@@ -26,7 +20,7 @@ func (f *forwarder) JoinGroup(ctx context.Context, r groupapi.JoinRequest) (grou
 }
 
 func (f *forwarder) Heartbeat(ctx context.Context, r groupapi.HeartbeatRequest) (groupapi.Member, error) {
-	out, err := f.consumers().Heartbeat(ctx, &varvev1.HeartbeatRequest{
+	out, err := f.consumers.Heartbeat(via(ctx, f), &varvev1.HeartbeatRequest{
 		Group: r.Group, Streams: r.Streams, Member: r.Member, Released: each(r.Released, grantOut), Generation: r.Generation, Wait: durationpb.New(r.Wait),
 		Finished: each(r.Finished, finishedOut),
 	})
@@ -34,12 +28,12 @@ func (f *forwarder) Heartbeat(ctx context.Context, r groupapi.HeartbeatRequest) 
 }
 
 func (f *forwarder) LeaveGroup(ctx context.Context, r groupapi.MemberRef) error {
-	_, err := f.consumers().LeaveGroup(ctx, &varvev1.LeaveGroupRequest{Group: r.Group, Streams: r.Streams, Member: r.Member})
+	_, err := f.consumers.LeaveGroup(via(ctx, f), &varvev1.LeaveGroupRequest{Group: r.Group, Streams: r.Streams, Member: r.Member})
 	return leaderErrorIn(err)
 }
 
 func (f *forwarder) StampCommits(ctx context.Context, r groupapi.StampRequest) ([]groupapi.Stamp, error) {
-	out, err := f.consumers().StampCommits(ctx, &varvev1.StampCommitsRequest{
+	out, err := f.consumers.StampCommits(via(ctx, f), &varvev1.StampCommitsRequest{
 		Group: r.Group, Member: r.Member, Stream: r.Stream, Incarnation: uint64(r.Incarnation), Grants: each(r.Grants, grantOut),
 	})
 	return each(out.GetStamps(), func(m *varvev1.CommitStamp) groupapi.Stamp {
@@ -53,28 +47,28 @@ func (f *forwarder) CommitShards(ctx context.Context, r groupapi.MemberCommitReq
 		m.Transaction = transactionProducerOut(*r.Transaction)
 	}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.consumers().CommitShards(ctx, m)
+	out, err := f.consumers.CommitShards(via(ctx, f), m)
 	return each(out.GetShards(), progressIn), leaderErrorIn(err)
 }
 
 func (f *forwarder) GetProgress(ctx context.Context, r groupapi.ProgressRequest) ([]groupapi.Progress, error) {
 	m := &varvev1.GetProgressRequest{Group: r.Group, Shards: r.Shards}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.consumers().GetProgress(ctx, m)
+	out, err := f.consumers.GetProgress(via(ctx, f), m)
 	return each(out.GetShards(), progressIn), leaderErrorIn(err)
 }
 
 func (f *forwarder) DescribeGroup(ctx context.Context, r groupapi.GroupRef) (groupapi.ConsumerGroup, error) {
-	out, err := f.consumers().DescribeGroup(ctx, &varvev1.DescribeGroupRequest{Group: r.Group, Streams: r.Streams})
+	out, err := f.consumers.DescribeGroup(via(ctx, f), &varvev1.DescribeGroupRequest{Group: r.Group, Streams: r.Streams})
 	return consumerGroupIn(out.GetGroup()), leaderErrorIn(err)
 }
 
 func (f *forwarder) ListGroups(ctx context.Context, r groupapi.ListGroupsRequest) ([]groupapi.ConsumerGroup, error) {
-	out, err := f.consumers().ListGroups(ctx, &varvev1.ListGroupsRequest{Namespace: r.Namespace, PageToken: r.PageToken, PageSize: r.PageSize, Partition: r.Partition})
+	out, err := f.consumers.ListGroups(via(ctx, f), &varvev1.ListGroupsRequest{Namespace: r.Namespace, PageToken: r.PageToken, PageSize: r.PageSize, Partition: r.Partition})
 	return each(out.GetGroups(), consumerGroupIn), leaderErrorIn(err)
 }
 
 func (f *forwarder) DeleteGroup(ctx context.Context, r groupapi.GroupRef) (int, error) {
-	out, err := f.consumers().DeleteGroup(ctx, &varvev1.DeleteGroupRequest{Group: r.Group, Streams: r.Streams})
+	out, err := f.consumers.DeleteGroup(via(ctx, f), &varvev1.DeleteGroupRequest{Group: r.Group, Streams: r.Streams})
 	return int(out.GetPositions()), leaderErrorIn(err)
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api/feedapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
@@ -36,10 +35,6 @@ func feedPartIn(m *peerpb.FeedPart) feedapi.FeedPart {
 	return p
 }
 
-func (f *forwarder) feeds() peerpb.FeedPeerServiceClient {
-	return peerpb.NewFeedPeerServiceClient(f, peer.BaseURL, noGzip())
-}
-
 func (s *feedService) StoreCopies(ctx context.Context, r *peerpb.StoreCopiesRequest) (*peerpb.StoreCopiesResponse, error) {
 	m := feedapi.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
 	m.LatestDue = timeIn(r.GetLatestDueTime())
@@ -52,7 +47,7 @@ func (s *feedService) StoreCopies(ctx context.Context, r *peerpb.StoreCopiesRequ
 
 // StoreCopies implements feedapi.Forwarder.
 func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (reply feedapi.FeedReply, _ error) {
-	r, err := f.feeds().StoreCopies(ctx, &peerpb.StoreCopiesRequest{
+	r, err := f.feedPeer.StoreCopies(via(ctx, f), &peerpb.StoreCopiesRequest{
 		Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive, LatestDueTime: timeIfSet(m.LatestDue),
 	})
 	if err != nil {
@@ -74,7 +69,7 @@ func (s *feedService) GetFeedMissed(ctx context.Context, r *peerpb.GetFeedMissed
 
 // FeedMissed implements feedapi.Forwarder.
 func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (feedapi.ShardReport, error) {
-	r, err := f.feeds().GetFeedMissed(ctx, &peerpb.GetFeedMissedRequest{Feed: feedShardOut(id)})
+	r, err := f.feedPeer.GetFeedMissed(via(ctx, f), &peerpb.GetFeedMissedRequest{Feed: feedShardOut(id)})
 	if err != nil {
 		return feedapi.ShardReport{}, leaderErrorIn(err)
 	}
@@ -96,18 +91,18 @@ func (s *feedService) GetFeedLag(ctx context.Context, r *peerpb.GetFeedLagReques
 
 // FeedLag implements feedapi.Forwarder.
 func (f *forwarder) FeedLag(ctx context.Context, id meta.ShardID, checkpoint bool) (feedapi.FeedLag, error) {
-	r, err := f.feeds().GetFeedLag(ctx, &peerpb.GetFeedLagRequest{Feed: feedShardOut(id), Checkpoint: checkpoint})
+	r, err := f.feedPeer.GetFeedLag(via(ctx, f), &peerpb.GetFeedLagRequest{Feed: feedShardOut(id), Checkpoint: checkpoint})
 	return feedLagIn(r.GetLag()), leaderErrorIn(err)
 }
 
 // LatestAppendTime implements feedapi.Forwarder.
 func (f *forwarder) LatestAppendTime(ctx context.Context, feed meta.StreamName) (meta.Micros, error) {
-	r, err := f.feeds().GetFeedLag(ctx, &peerpb.GetFeedLagRequest{Feed: feedShardOut(meta.ShardID{Stream: feed}), AppendTime: true})
+	r, err := f.feedPeer.GetFeedLag(via(ctx, f), &peerpb.GetFeedLagRequest{Feed: feedShardOut(meta.ShardID{Stream: feed}), AppendTime: true})
 	return timeIn(r.GetLatestAppendTime()), err
 }
 
 // SourceLag implements feedapi.Forwarder.
 func (f *forwarder) SourceLag(ctx context.Context, feed, source meta.ShardID) (feedapi.FeedLag, error) {
-	r, err := f.feeds().GetFeedLag(ctx, &peerpb.GetFeedLagRequest{Feed: feedShardOut(feed), Source: feedShardOut(source)})
+	r, err := f.feedPeer.GetFeedLag(via(ctx, f), &peerpb.GetFeedLagRequest{Feed: feedShardOut(feed), Source: feedShardOut(source)})
 	return feedLagIn(r.GetLag()), leaderErrorIn(err)
 }

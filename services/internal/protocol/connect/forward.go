@@ -44,6 +44,7 @@ func IsBrokerCall(path string) bool {
 
 // forwarder implements facade.Forwarder with Connect calls.
 type forwarder struct {
+	*clients
 	client connect.HTTPClient
 	hop    api.Hop
 }
@@ -97,14 +98,6 @@ func connectionBroke(e *connect.Error) bool {
 	return !connect.IsWireError(e) && (canceled || e.Code() == connect.CodeInternal)
 }
 
-func (f *forwarder) streams() varvev1connect.StreamServiceClient {
-	return varvev1connect.NewStreamServiceClient(f, peer.BaseURL, noGzip())
-}
-
-func (f *forwarder) groups() varvev1connect.GroupServiceClient {
-	return varvev1connect.NewGroupServiceClient(f, peer.BaseURL, noGzip())
-}
-
 // streamRefOut returns a stream's name with its namespace, and the incarnation.
 func streamRefOut(r api.StreamRef) (string, *uint64) {
 	name, _ := meta.ParseStreamName(r.Name) // The operation has parsed it before.
@@ -121,7 +114,7 @@ func (f *forwarder) Append(ctx context.Context, r recordapi.AppendRequest) (reco
 	if w := r.Writer; w != nil {
 		m.Writer = &varvev1.Writer{Id: []byte(w.ID), Epoch: w.Epoch, Sequence: w.Seq}
 	}
-	out, err := f.streams().Append(ctx, m)
+	out, err := f.streams.Append(via(ctx, f), m)
 	return recordapi.AppendResult{
 		Incarnation: meta.Incarnation(out.GetIncarnation()), Shard: out.GetShard(), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
 		HasOffsets: out.GetAppendTime() != nil, First: meta.Offset(out.GetFirstOffset()), Next: meta.Offset(out.GetNextOffset()), Time: timeIn(out.GetAppendTime()),
@@ -131,7 +124,7 @@ func (f *forwarder) Append(ctx context.Context, r recordapi.AppendRequest) (reco
 
 func (f *forwarder) Read(ctx context.Context, r recordapi.ReadRequest) (*recordapi.Page, error) {
 	f, done := f.charged()
-	out, err := f.streams().Read(ctx, readRequestOut(r))
+	out, err := f.streams.Read(via(ctx, f), readRequestOut(r))
 	if err := done(out, err); err != nil {
 		return nil, err
 	}
@@ -205,7 +198,7 @@ func endsIn(m endsResponse, shard uint32) recordapi.ShardEnds {
 func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (recordapi.ShardEnds, error) {
 	m := &varvev1.CheckTailRequest{Shard: r.Shard}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.streams().CheckTail(ctx, m)
+	out, err := f.streams.CheckTail(via(ctx, f), m)
 	ends := endsIn(out, r.Shard)
 	ends.Closed = out.GetClosed()
 	return ends, leaderErrorIn(err)
@@ -214,14 +207,14 @@ func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (recordapi.Sh
 func (f *forwarder) Trim(ctx context.Context, r recordapi.TrimRequest) (recordapi.ShardEnds, error) {
 	m := &varvev1.TrimRequest{Shard: r.Shard, Before: uint64(r.Before), Confirm: r.Confirm}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.streams().Trim(ctx, m)
+	out, err := f.streams.Trim(via(ctx, f), m)
 	return endsIn(out, r.Shard), leaderErrorIn(err)
 }
 
 func (f *forwarder) Fence(ctx context.Context, r recordapi.FenceRequest) (recordapi.FenceResult, error) {
 	m := &varvev1.FenceRequest{Shard: r.Shard, Token: r.Token, Strict: r.Strict, Inspect: r.Inspect, OnlyIfUnfenced: r.OnlyIfUnfenced}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.streams().Fence(ctx, m)
+	out, err := f.streams.Fence(via(ctx, f), m)
 	return recordapi.FenceResult{
 		Incarnation: meta.Incarnation(out.GetIncarnation()), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
 		Token: out.GetToken(), Strict: out.GetStrict(),
@@ -231,20 +224,20 @@ func (f *forwarder) Fence(ctx context.Context, r recordapi.FenceRequest) (record
 func (f *forwarder) CommitPositions(ctx context.Context, r groupapi.CommitRequest) ([]groupapi.Position, error) {
 	m := &varvev1.CommitPositionsRequest{Group: r.Group, Rewind: r.Rewind, Commits: each(r.Commits, commitOut), Confirm: r.Confirm}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.groups().CommitPositions(ctx, m)
+	out, err := f.groups.CommitPositions(via(ctx, f), m)
 	return each(out.GetPositions(), positionIn), leaderErrorIn(err)
 }
 
 func (f *forwarder) ListPositions(ctx context.Context, r groupapi.PositionsRequest) ([]groupapi.Position, error) {
 	m := &varvev1.ListPositionsRequest{Shard: r.Shard, Group: r.Group}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.groups().ListPositions(ctx, m)
+	out, err := f.groups.ListPositions(via(ctx, f), m)
 	return each(out.GetPositions(), positionIn), leaderErrorIn(err)
 }
 
 func (f *forwarder) RepairShard(ctx context.Context, r adminapi.RepairRequest) (adminapi.Repair, error) {
 	m := &varvev1.RepairShardRequest{Shard: r.Shard, Apply: r.Apply, GiveUpGaps: r.GiveUpGaps, Deep: r.Deep}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := varvev1connect.NewRecoveryServiceClient(f, peer.BaseURL, noGzip()).RepairShard(ctx, m)
+	out, err := f.recovery.RepairShard(via(ctx, f), m)
 	return repairIn(out), leaderErrorIn(err)
 }

@@ -34,7 +34,7 @@ func TestABrokenConnectionToTheLeaderIsAnOutage(t *testing.T) {
 		{context.Canceled, api.ClassCanceled, connect.CodeCanceled},
 		{context.DeadlineExceeded, api.ClassTimeout, connect.CodeDeadlineExceeded},
 	} {
-		f := &forwarder{client: brokenTransport{c.cause}}
+		f := &forwarder{clients: newClients(), client: brokenTransport{c.cause}}
 		_, err := f.Append(t.Context(), recordapi.AppendRequest{Stream: api.StreamRef{Name: "logs/app"}})
 		if got := api.Classify(err); got.Class != c.class || !got.Retryable || !got.MayHaveApplied {
 			t.Errorf("after %q: got %+v, want class %d, retryable, with an unknown outcome", c.cause, got, c.class)

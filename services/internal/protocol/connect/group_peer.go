@@ -6,7 +6,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
@@ -28,7 +27,7 @@ func (s *consumerService) CallGroupShard(ctx context.Context, r *peerpb.CallGrou
 // CallGroupShard implements groupapi.Forwarder.
 func (f *forwarder) CallGroupShard(ctx context.Context, c groupapi.GroupShardCall) (groupapi.StoredPosition, error) {
 	t := c.Ticket
-	out, err := peerpb.NewGroupPeerServiceClient(f, peer.BaseURL, noGzip()).CallGroupShard(ctx, &peerpb.CallGroupShardRequest{
+	out, err := f.groupPeer.CallGroupShard(via(ctx, f), &peerpb.CallGroupShardRequest{
 		Stream: c.Shard.Stream.String(), Incarnation: uint64(c.Shard.Incarnation), Shard: c.Shard.Shard, Group: c.Group,
 		Stamp: stampOut(t.Stamp), Sequence: t.Sequence, Since: t.Since,
 		Position: storedPositionOut(c.Position), Marker: markerOut(c.Begin),

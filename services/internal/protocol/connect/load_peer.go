@@ -29,7 +29,7 @@ func shardLoadOut(s load.Shard) *peerpb.ShardLoad {
 // Load asks a broker for its load.
 func (p *Peers) Load(ctx context.Context, of api.Registration) (load.Report, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
-	r, err := peerpb.NewLoadPeerServiceClient(to, peer.BaseURL, noGzip()).GetShardLoad(ctx, &peerpb.GetShardLoadRequest{})
+	r, err := p.loadPeer.GetShardLoad(via(ctx, to), &peerpb.GetShardLoadRequest{})
 	if err != nil {
 		return load.Report{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}

@@ -4,11 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"connectrpc.com/connect"
-
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/api/facade"
@@ -17,29 +14,32 @@ import (
 )
 
 // Peers implements facade.Peers with Connect calls.
-type Peers struct{ dialer *peer.Dialer }
+type Peers struct {
+	*clients
+	dialer *peer.Dialer
+}
 
 // NewPeers returns peers that are reached through dialer. Nil selects a dialer with default options.
 func NewPeers(dialer *peer.Dialer) *Peers {
 	if dialer == nil {
 		dialer = peer.NewDialer(peer.DialOptions{})
 	}
-	return &Peers{dialer}
+	return &Peers{clients: newClients(), dialer: dialer}
 }
 
 // Forwarder implements facade.Peers.
 func (p *Peers) Forwarder(hop api.Hop) facade.Forwarder {
-	return &forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}
+	return p.forwarder(peer.Call, hop)
 }
 
-// noGzip keeps other brokers from compressing their responses.
-func noGzip() connect.ClientOption { return connect.WithAcceptCompression("gzip", nil, nil) }
+func (p *Peers) forwarder(use peer.Use, hop api.Hop) *forwarder {
+	return &forwarder{clients: p.clients, client: p.dialer.Client(use, hop.Broker, hop.Address), hop: hop}
+}
 
 // FaultyReplicas implements facade.Peers.
 func (p *Peers) FaultyReplicas(ctx context.Context, of api.Registration) ([]adminapi.WaitingShard, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
-	client := varvev1connect.NewClusterServiceClient(to, peer.BaseURL, noGzip())
-	r, err := client.ListWaitingShards(ctx, &varvev1.ListWaitingShardsRequest{Own: true})
+	r, err := p.cluster.ListWaitingShards(via(ctx, to), &varvev1.ListWaitingShardsRequest{Own: true})
 	if err != nil {
 		return nil, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}
@@ -55,8 +55,7 @@ func (p *Peers) FaultyReplicas(ctx context.Context, of api.Registration) ([]admi
 // BrokerHealth implements facade.Peers.
 func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (adminapi.BrokerHealth, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
-	client := varvev1connect.NewHealthServiceClient(to, peer.BaseURL, noGzip())
-	r, err := client.GetBrokerHealth(ctx, &varvev1.GetBrokerHealthRequest{})
+	r, err := p.health.GetBrokerHealth(via(ctx, to), &varvev1.GetBrokerHealthRequest{})
 	if err != nil {
 		return adminapi.BrokerHealth{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}

@@ -6,7 +6,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
@@ -24,7 +23,7 @@ func (s *queueService) GetQueueActivity(ctx context.Context, r *peerpb.GetQueueA
 // QueueActivity implements queueapi.Forwarder.
 func (f *forwarder) QueueActivity(ctx context.Context, q queueapi.QueueID) (queueapi.BrokerActivity, error) {
 	request := &peerpb.GetQueueActivityRequest{Stream: q.Stream.String(), Incarnation: uint64(q.Incarnation), Group: q.Group}
-	m, err := peerpb.NewActivityPeerServiceClient(f, peer.BaseURL, noGzip()).GetQueueActivity(ctx, request)
+	m, err := f.activityPeer.GetQueueActivity(via(ctx, f), request)
 	return queueapi.BrokerActivity{
 		Workers: m.GetWorkers(), Holders: m.GetHolders(), Partial: m.GetPartial(),
 		QueueRates: queueapi.QueueRates{Delivered: m.GetDeliveredRate(), Done: m.GetDoneRate(), Failed: m.GetFailedRate()},

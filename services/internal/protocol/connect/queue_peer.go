@@ -7,7 +7,6 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
@@ -24,7 +23,7 @@ func (s *queueService) RunQueueOperation(ctx context.Context, r *peerpb.RunQueue
 
 // RunQueueOperation implements queueapi.Forwarder.
 func (f *forwarder) RunQueueOperation(ctx context.Context, c queueapi.QueueCall) (queueapi.QueueReply, error) {
-	out, err := peerpb.NewQueuePeerServiceClient(f, peer.BaseURL, noGzip()).RunQueueOperation(ctx, queueCallOut(&c))
+	out, err := f.queuePeer.RunQueueOperation(via(ctx, f), queueCallOut(&c))
 	if err != nil {
 		return queueapi.QueueReply{}, queueErrorIn(&c, err)
 	}
@@ -57,6 +56,6 @@ func (f *forwarder) AnnouncePurges(ctx context.Context, purged []meta.Tombstone)
 	for _, t := range purged {
 		m.Through[t.Stream.String()] = uint64(t.Through)
 	}
-	_, err := peerpb.NewPurgePeerServiceClient(f, peer.BaseURL, noGzip()).AnnouncePurges(ctx, m)
+	_, err := f.purgePeer.AnnouncePurges(via(ctx, f), m)
 	return leaderErrorIn(err)
 }

@@ -5,7 +5,6 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
@@ -58,7 +57,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *peerpb.CallQueueSh
 // CallQueueShard implements queueapi.Forwarder.
 func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (queueapi.QueueReply, error) {
 	request := numberedQueueRequest(queueCallOut(&c))
-	out, err := peerpb.NewQueuePeerServiceClient(f, peer.BaseURL, noGzip()).CallQueueShard(ctx, request)
+	out, err := f.queuePeer.CallQueueShard(via(ctx, f), request)
 	if err != nil {
 		return queueapi.QueueReply{}, queueErrorIn(&c, err)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/base/limit/quota"
@@ -92,8 +91,7 @@ func sharedUsageIn(m *varvev1.SharedUsage) (u adminapi.SharedUsage) {
 // QuotaUsage implements adminapi.QuotaPeers.
 func (p *Peers) QuotaUsage(ctx context.Context, hop api.Hop, namespace string) (adminapi.BrokerUsage, error) {
 	out := adminapi.BrokerUsage{Broker: hop.Broker}
-	client := varvev1connect.NewQuotaServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
-	r, err := client.GetQuota(ctx, &varvev1.GetQuotaRequest{Namespace: namespace, Local: true})
+	r, err := p.quotas.GetQuota(via(ctx, p.forwarder(peer.Call, hop)), &varvev1.GetQuotaRequest{Namespace: namespace, Local: true})
 	if err != nil {
 		return out, fmt.Errorf("calling %s: %w", hop.Address, err)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/limit/budget"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
@@ -32,7 +31,7 @@ func followsRedirects(ctx context.Context) bool {
 }
 
 // leaderIn returns a client for the registered broker that an error names as the leader, or nil.
-func (s *Server) leaderIn(ctx context.Context, err error, use peer.Use) varvev1connect.StreamServiceClient {
+func (s *Server) leaderIn(ctx context.Context, err error, use peer.Use) *forwarder {
 	if err == nil || ctx.Err() != nil {
 		return nil
 	}
@@ -42,7 +41,7 @@ func (s *Server) leaderIn(ctx context.Context, err error, use peer.Use) varvev1c
 	if hop.Address == "" {
 		return nil
 	}
-	return (&forwarder{s.opts.Peers.dialer.Client(use, leader, hop.Address), hop}).streams()
+	return s.opts.Peers.forwarder(use, hop)
 }
 
 // readRelay sends the pages of a read session, and keeps its request up to date for the next broker.
@@ -96,10 +95,10 @@ func (s *Server) relayRead(ctx context.Context, r *readRelay, err error) error {
 	return err
 }
 
-func (r *readRelay) copyFrom(ctx context.Context, leader varvev1connect.StreamServiceClient) error {
+func (r *readRelay) copyFrom(ctx context.Context, leader *forwarder) error {
 	ctx, call := connect.NewClientContext(ctx)
 	call.RequestHeader().Set(link.LineageHeader, "1")
-	in, err := leader.ReadSession(ctx, r.request)
+	in, err := leader.streams.ReadSession(via(ctx, leader), r.request)
 	if err != nil {
 		return relayError(err)
 	}
@@ -122,10 +121,10 @@ func relayError(err error) error {
 }
 
 // relayAppend passes an append session on to the leader, beginning with its first message.
-func relayAppend(ctx context.Context, leader varvev1connect.StreamServiceClient, stream *appendStream, m *varvev1.AppendSessionRequest) error {
+func relayAppend(ctx context.Context, leader *forwarder, stream *appendStream, m *varvev1.AppendSessionRequest) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	onward, err := leader.AppendSession(ctx)
+	onward, err := leader.streams.AppendSession(via(ctx, leader))
 	if err != nil {
 		return relayError(err)
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
@@ -74,19 +73,15 @@ func (s *statsService) GetReplicaStats(ctx context.Context, r *varvev1.GetReplic
 
 // ReplicaStats implements facade.Peers.
 func (p *Peers) ReplicaStats(ctx context.Context, hop api.Hop, shards []meta.ShardID) ([]adminapi.ShardStats, error) {
-	r, err := p.stats(hop).GetReplicaStats(ctx, &varvev1.GetReplicaStatsRequest{Shards: each(shards, shardNameOut)})
+	r, err := p.stats.GetReplicaStats(via(ctx, p.forwarder(peer.Call, hop)), &varvev1.GetReplicaStatsRequest{Shards: each(shards, shardNameOut)})
 	return each(r.GetShards(), shardStatsIn), err
 }
 
 // LocalRates implements facade.Peers.
 func (p *Peers) LocalRates(ctx context.Context, hop api.Hop, period time.Duration) (adminapi.Rates, error) {
 	const most = 1000
-	r, err := p.stats(hop).MeasureRates(ctx, &varvev1.MeasureRatesRequest{Period: durationpb.New(period), Limit: most, Local: true})
+	r, err := p.stats.MeasureRates(via(ctx, p.forwarder(peer.Call, hop)), &varvev1.MeasureRatesRequest{Period: durationpb.New(period), Limit: most, Local: true})
 	return adminapi.Rates{Streams: each(r.GetStreams(), rateIn), Brokers: each(r.GetBrokers(), rateIn), Latency: latencyIn(r.GetLatency())}, err
-}
-
-func (p *Peers) stats(hop api.Hop) varvev1connect.StatsServiceClient {
-	return varvev1connect.NewStatsServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
 }
 
 func streamStatsOut(s adminapi.StreamStats) *varvev1.StreamStats {

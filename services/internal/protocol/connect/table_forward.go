@@ -10,14 +10,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api/tableapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
-
-func (f *forwarder) tables() varvev1connect.TableServiceClient {
-	return varvev1connect.NewTableServiceClient(f, peer.BaseURL, noGzip())
-}
 
 func (f *forwarder) ExecuteKeys(ctx context.Context, r tableapi.KeysRequest) ([]tableapi.KeyResult, error) {
 	m := &varvev1.BatchKeysRequest{Operations: each(r.Ops, keyOpOut), CheckShard: r.CheckShard}
@@ -26,7 +20,7 @@ func (f *forwarder) ExecuteKeys(ctx context.Context, r tableapi.KeysRequest) ([]
 	if r.OnlyGets() {
 		f, done = f.charged()
 	}
-	out, err := f.tables().BatchKeys(ctx, m)
+	out, err := f.tables.BatchKeys(via(ctx, f), m)
 	err = done(out, err)
 	if err == nil && len(out.GetResults()) != len(r.Ops) {
 		return nil, fmt.Errorf("broker %s returned %d results for %d operations", f.hop.Broker, len(out.GetResults()), len(r.Ops))
@@ -38,7 +32,7 @@ func (f *forwarder) ListKeys(ctx context.Context, r tableapi.ListKeysRequest) (t
 	m := &varvev1.ListKeysRequest{Prefix: r.Prefix, PageSize: r.PageSize, PageToken: r.PageToken, KeysOnly: r.KeysOnly, Shard: r.Shard}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
 	f, done := f.charged()
-	out, err := f.tables().ListKeys(ctx, m)
+	out, err := f.tables.ListKeys(via(ctx, f), m)
 	return tableapi.KeyPage{Entries: each(out.GetEntries(), tableEntryIn), NextPageToken: out.GetNextPageToken()}, done(out, err)
 }
 
@@ -46,7 +40,7 @@ func (f *forwarder) WatchKeys(ctx context.Context, r tableapi.WatchRequest) (tab
 	m := &varvev1.WatchKeysRequest{Key: r.Key, Prefix: r.Prefix, Current: r.Current, AfterVersion: r.AfterVersion, Cursor: r.Cursor, Wait: durationpb.New(r.Wait)}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
 	f, done := f.charged()
-	out, err := f.tables().WatchKeys(ctx, m)
+	out, err := f.tables.WatchKeys(via(ctx, f), m)
 	events := each(out.GetEvents(), func(e *varvev1.TableEvent) tableapi.TableEvent {
 		return tableapi.TableEvent{Kind: tableapi.EventKind(e.GetKind()), TableEntry: tableEntryIn(e.GetEntry())}
 	})

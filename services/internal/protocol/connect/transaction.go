@@ -10,18 +10,12 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 // This file has both ends of TransactionService.
 
 type transactionService struct{ *Server }
-
-func (f *forwarder) transactions() varvev1connect.TransactionServiceClient {
-	return varvev1connect.NewTransactionServiceClient(f, peer.BaseURL, noGzip())
-}
 
 func (s *transactionService) InitTransactions(ctx context.Context, r *varvev1.InitTransactionsRequest) (*varvev1.InitTransactionsResponse, error) {
 	out, err := s.api.Transactions.Init(ctx, callerOf(ctx), transactionapi.InitRequest{
@@ -32,7 +26,7 @@ func (s *transactionService) InitTransactions(ctx context.Context, r *varvev1.In
 }
 
 func (f *forwarder) InitTransactions(ctx context.Context, r transactionapi.InitRequest) (transactionapi.TransactionProducer, error) {
-	out, err := f.transactions().InitTransactions(ctx, &varvev1.InitTransactionsRequest{
+	out, err := f.transactions.InitTransactions(via(ctx, f), &varvev1.InitTransactionsRequest{
 		Id: r.Name, Timeout: durationpb.New(r.Timeout), Archive: r.Archive, Temporary: r.Temporary,
 	})
 	return transactionProducerIn(out.GetProducer()), leaderErrorIn(err)
@@ -47,7 +41,7 @@ func (s *transactionService) EndTransaction(ctx context.Context, r *varvev1.EndT
 }
 
 func (f *forwarder) EndTransaction(ctx context.Context, r transactionapi.EndRequest) (transactionapi.TransactionProducer, error) {
-	out, err := f.transactions().EndTransaction(ctx, &varvev1.EndTransactionRequest{Producer: transactionProducerOut(r.Producer), Commit: r.Commit})
+	out, err := f.transactions.EndTransaction(via(ctx, f), &varvev1.EndTransactionRequest{Producer: transactionProducerOut(r.Producer), Commit: r.Commit})
 	return transactionProducerIn(out.GetProducer()), leaderErrorIn(err)
 }
 
@@ -59,7 +53,7 @@ func (s *transactionService) JoinTransaction(ctx context.Context, r *varvev1.Joi
 }
 
 func (f *forwarder) JoinTransaction(ctx context.Context, r transactionapi.JoinTransactionRequest) (transactionapi.Marker, error) {
-	out, err := f.transactions().JoinTransaction(ctx, &varvev1.JoinTransactionRequest{
+	out, err := f.transactions.JoinTransaction(via(ctx, f), &varvev1.JoinTransactionRequest{
 		Producer: transactionProducerOut(r.Producer), Shards: each(r.Shards, transactionShardOut), Verify: r.Verify,
 	})
 	if err != nil {
@@ -79,7 +73,7 @@ func (s *transactionService) ListTransactions(ctx context.Context, r *varvev1.Li
 }
 
 func (f *forwarder) ListTransactions(ctx context.Context, r transactionapi.ListTransactionsRequest) ([]transactionapi.Transaction, error) {
-	out, err := f.transactions().ListTransactions(ctx, &varvev1.ListTransactionsRequest{Namespace: r.Namespace, Partition: r.Partition})
+	out, err := f.transactions.ListTransactions(via(ctx, f), &varvev1.ListTransactionsRequest{Namespace: r.Namespace, Partition: r.Partition})
 	return each(out.GetTransactions(), transactionIn), leaderErrorIn(err)
 }
 
@@ -89,7 +83,7 @@ func (s *transactionService) DescribeTransaction(ctx context.Context, r *varvev1
 }
 
 func (f *forwarder) DescribeTransaction(ctx context.Context, id string) (transactionapi.Transaction, error) {
-	out, err := f.transactions().DescribeTransaction(ctx, &varvev1.DescribeTransactionRequest{Id: id})
+	out, err := f.transactions.DescribeTransaction(via(ctx, f), &varvev1.DescribeTransactionRequest{Id: id})
 	return transactionIn(out.GetTransaction()), leaderErrorIn(err)
 }
 
@@ -99,7 +93,7 @@ func (s *transactionService) AbortTransaction(ctx context.Context, r *varvev1.Ab
 }
 
 func (f *forwarder) AbortTransaction(ctx context.Context, r transactionapi.AbortRequest) (bool, error) {
-	out, err := f.transactions().AbortTransaction(ctx, &varvev1.AbortTransactionRequest{Id: r.ID, Delete: r.Delete})
+	out, err := f.transactions.AbortTransaction(via(ctx, f), &varvev1.AbortTransactionRequest{Id: r.ID, Delete: r.Delete})
 	return out.GetAborted(), leaderErrorIn(err)
 }
 

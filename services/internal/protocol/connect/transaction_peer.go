@@ -7,7 +7,6 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
@@ -73,7 +72,7 @@ func (f *forwarder) CallTransactionPeer(ctx context.Context, id meta.ShardID, ca
 	case transactionapi.CutCall:
 		r.Call = &peerpb.CallTransactionPeerRequest_Cut{Cut: call.Snapshot.Key()}
 	}
-	out, err := peerpb.NewTransactionPeerServiceClient(f, peer.BaseURL, noGzip()).CallTransactionPeer(ctx, r)
+	out, err := f.transactionPeer.CallTransactionPeer(via(ctx, f), r)
 	return transactionapi.TransactionReply{
 		HeldBack: heldBackIn(out.GetHeldBack()), Offset: meta.Offset(out.GetOffset()), Marker: transactionapi.DecodeMarker(out.GetMarker()), Cut: stampIn(out.GetCut()),
 	}, leaderErrorIn(err)

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
@@ -37,8 +36,7 @@ func (s *usageService) MeasureBucket(ctx context.Context, r *varvev1.MeasureBuck
 
 // BucketRequests implements facade.Peers.
 func (p *Peers) BucketRequests(ctx context.Context, hop api.Hop) (adminapi.BucketRequests, adminapi.Traffic, error) {
-	client := varvev1connect.NewUsageServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
-	r, err := client.GetBucketRequests(ctx, &varvev1.GetBucketRequestsRequest{Local: true})
+	r, err := p.usage.GetBucketRequests(via(ctx, p.forwarder(peer.Call, hop)), &varvev1.GetBucketRequestsRequest{Local: true})
 	switch {
 	case err != nil:
 		return adminapi.BucketRequests{}, adminapi.Traffic{}, err
