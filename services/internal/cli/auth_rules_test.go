@@ -223,6 +223,7 @@ func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
 		{"/" + segment.String(), "read:a/b", http.Header{"Range": {"bytes=0-9"}}},
 		{link.AppendPath, anyToken, upgrade}, // The link's sessions are checked below.
 		{"/varve.v1.PeerService/link", noClient, upgrade},
+		{"/varve.v1.PeerService/calls", noClient, upgrade},
 		{"/varve.v1.PeerService/probe", noClient, nil},
 		{"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", anyToken, nil},
 		{"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", anyToken, nil},

@@ -103,7 +103,7 @@ func serve(ctx context.Context, o Options, ready func(address string)) (err erro
 		if s.pushes != nil {
 			s.pushes.Stop(0)
 		}
-		s.remote.dialer.CloseIdleConnections()
+		s.remote.dialer.Close()
 	}()
 	advertised, err := s.cfg.Advertised(s.ports.address())
 	if err != nil {
@@ -203,16 +203,21 @@ func (s *server) handler() http.Handler {
 		mux.Handle(s.brokersOnly(s.peers.Service()))
 		mux.Handle(s.brokersOnly("GET "+probePath, http.HandlerFunc(s.answerProbe)))
 		mux.Handle(s.brokersOnly("POST "+archivePath, http.HandlerFunc(s.answerArchive)))
+		mux.Handle(s.brokersOnly("GET "+peer.CallPath, s.counted(http.HandlerFunc(s.edge.ServeForwarded))))
 	}
 	console.Register(mux)
 	s.node.opts.providers.Register(mux, s.node.Authority.SignIns())
-	clients := s.edge.Handler()
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle("/", s.counted(s.edge.Handler()))
+	return mux
+}
+
+// counted makes a stopping server keep its connections to other brokers until the handler has returned.
+func (s *server) counted(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.calls.Add(1)
 		defer s.calls.Add(-1)
-		clients.ServeHTTP(w, r)
+		next.ServeHTTP(w, r)
 	})
-	return mux
 }
 
 // withStreams serves the URLs of streams, and passes other requests to next. A ServeMux would

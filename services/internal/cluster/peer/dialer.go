@@ -3,6 +3,7 @@ package peer
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -40,7 +41,7 @@ const (
 	// session holds up no other.
 	RelayAppend
 
-	laneLink // a replication lane as a link
+	laneLink // a replication lane as a link, or a link for calls
 	laneCall // a replication lane as a Connect call
 )
 
@@ -111,10 +112,17 @@ type DialOptions struct {
 // Dialer opens every connection from this broker to another one. It is safe for concurrent use.
 type Dialer struct {
 	opts DialOptions
+	id   string // See [CallerOf].
+
+	open    context.Context // It ends with [Dialer.Close].
+	close   context.CancelFunc
+	running sync.WaitGroup // The goroutines of callLinks.
 
 	mu      sync.Mutex // No other lock is taken while mu is held.
 	pools   map[poolKey]*http.Transport
 	version uint64 // The version of the certificates with which the pools began.
+
+	callLinks map[callLinkKey]*CallLink
 }
 
 // poolKey includes the broker, so that a connection that was opened for one broker is never used
@@ -129,7 +137,9 @@ func NewDialer(o DialOptions) *Dialer {
 	if o.DialContext == nil {
 		o.DialContext = new(net.Dialer).DialContext
 	}
-	return &Dialer{opts: o, pools: map[poolKey]*http.Transport{}}
+	d := &Dialer{opts: o, id: rand.Text(), pools: map[poolKey]*http.Transport{}, callLinks: map[callLinkKey]*CallLink{}}
+	d.open, d.close = context.WithCancel(context.Background())
+	return d
 }
 
 // Client returns a client for one broker, given the addresses that it advertises. It is cheap and

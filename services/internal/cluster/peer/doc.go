@@ -22,4 +22,14 @@
 // and the [Use]. The dialer chooses the address, the network and the time-outs. With certificates
 // it uses mutual TLS and checks that the named broker answers; [Admit] checks the names of callers.
 // The catalog's connections use [Dialer.DialCatalog] then; in plaintext etcd opens them itself.
+//
+// # Links for calls
+//
+// A broker forwards its most frequent calls over a [CallLink], on which many share one write and one read.
+// [ServeCalls] is the other end, and call_frame.go has the frames. Such a link is a connection of its own, so
+// it never delays replication. The calls run at the same time and in no order, like those of HTTP/2.
+//
+// The link only saves work. It declines a call while it is not open, if the request is large, or if the other
+// broker cannot begin the call at once. The caller then makes the Connect call. A call that was sent and not
+// declined is never sent again, because it may have run.
 package peer

@@ -19,6 +19,9 @@
 // A link (link.go) is an upgraded connection that carries many append sessions. Long reads of
 // archived records can fetch blocks of segments with plain GET requests (segment.go).
 //
+// Other brokers forward their most frequent calls over a link of package peer. forward_kinds.go lists
+// them, forward_link.go sends them, and forward_serve.go takes each through the same steps as its Connect call.
+//
 // # Memory
 //
 // A request body is limited while it is read, alone and together with all other arriving

@@ -42,10 +42,11 @@ func IsBrokerCall(path string) bool {
 		path == peerpb.BackgroundPeerServiceGetBrokerJobsProcedure
 }
 
-// forwarder implements facade.Forwarder with Connect calls.
+// forwarder implements facade.Forwarder with Connect calls, or with their equivalents on a link; see [forward].
 type forwarder struct {
 	*clients
 	client connect.HTTPClient
+	dialer *peer.Dialer
 	hop    api.Hop
 }
 
@@ -114,18 +115,17 @@ func (f *forwarder) Append(ctx context.Context, r recordapi.AppendRequest) (reco
 	if w := r.Writer; w != nil {
 		m.Writer = &varvev1.Writer{Id: []byte(w.ID), Epoch: w.Epoch, Sequence: w.Seq}
 	}
-	out, err := f.streams.Append(via(ctx, f), m)
+	out, err := forward(ctx, f, appendCall, m, f.streams.Append)
 	return recordapi.AppendResult{
 		Incarnation: meta.Incarnation(out.GetIncarnation()), Shard: out.GetShard(), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
 		HasOffsets: out.GetAppendTime() != nil, First: meta.Offset(out.GetFirstOffset()), Next: meta.Offset(out.GetNextOffset()), Time: timeIn(out.GetAppendTime()),
 		Duplicate: out.GetDuplicate(), OffsetUnknown: out.GetOffsetUnknown(), Closed: out.GetClosed(), WriterSeq: out.GetWriterSequence(),
-	}, leaderErrorIn(err)
+	}, err
 }
 
 func (f *forwarder) Read(ctx context.Context, r recordapi.ReadRequest) (*recordapi.Page, error) {
-	f, done := f.charged()
-	out, err := f.streams.Read(via(ctx, f), readRequestOut(r))
-	if err := done(out, err); err != nil {
+	out, err := forward(ctx, f, readCall, readRequestOut(r), f.streams.Read)
+	if err != nil {
 		return nil, err
 	}
 	return pageIn(out), nil
@@ -198,10 +198,10 @@ func endsIn(m endsResponse, shard uint32) recordapi.ShardEnds {
 func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (recordapi.ShardEnds, error) {
 	m := &varvev1.CheckTailRequest{Shard: r.Shard}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := f.streams.CheckTail(via(ctx, f), m)
+	out, err := forward(ctx, f, checkTailCall, m, f.streams.CheckTail)
 	ends := endsIn(out, r.Shard)
 	ends.Closed = out.GetClosed()
-	return ends, leaderErrorIn(err)
+	return ends, err
 }
 
 func (f *forwarder) Trim(ctx context.Context, r recordapi.TrimRequest) (recordapi.ShardEnds, error) {

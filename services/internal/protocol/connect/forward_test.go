@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 // brokenTransport fails every request with its error.
@@ -34,7 +35,9 @@ func TestABrokenConnectionToTheLeaderIsAnOutage(t *testing.T) {
 		{context.Canceled, api.ClassCanceled, connect.CodeCanceled},
 		{context.DeadlineExceeded, api.ClassTimeout, connect.CodeDeadlineExceeded},
 	} {
-		f := &forwarder{clients: newClients(), client: brokenTransport{c.cause}}
+		f := NewPeers(nil).forwarder(peer.Call, api.Hop{})
+		t.Cleanup(f.dialer.Close)
+		f.client = brokenTransport{c.cause}
 		_, err := f.Append(t.Context(), recordapi.AppendRequest{Stream: api.StreamRef{Name: "logs/app"}})
 		if got := api.Classify(err); got.Class != c.class || !got.Retryable || !got.MayHaveApplied {
 			t.Errorf("after %q: got %+v, want class %d, retryable, with an unknown outcome", c.cause, got, c.class)

@@ -33,7 +33,7 @@ func (p *Peers) Forwarder(hop api.Hop) facade.Forwarder {
 }
 
 func (p *Peers) forwarder(use peer.Use, hop api.Hop) *forwarder {
-	return &forwarder{clients: p.clients, client: p.dialer.Client(use, hop.Broker, hop.Address), hop: hop}
+	return &forwarder{clients: p.clients, client: p.dialer.Client(use, hop.Broker, hop.Address), dialer: p.dialer, hop: hop}
 }
 
 // FaultyReplicas implements facade.Peers.

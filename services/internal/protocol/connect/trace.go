@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
@@ -33,6 +34,10 @@ func Traced(tracer trace.Tracer, next http.Handler) http.Handler {
 	}
 	names := spanNames()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == peer.CallPath { // Each call on the link gets its own span.
+			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), tracerKey{}, tracer)))
+			return
+		}
 		name, ok := names[r.URL.Path]
 		if strings.HasPrefix(r.URL.Path, segments) {
 			name, ok = "GET "+segments, true
@@ -81,6 +86,29 @@ func spanNames() map[string]string {
 // injectTrace names the span of a request's context in its headers, if there is one.
 func injectTrace(r *http.Request) {
 	propagation.TraceContext{}.Inject(r.Context(), propagation.HeaderCarrier(r.Header))
+}
+
+// tracerKey is the key of the tracer in the context of a link for calls.
+type tracerKey struct{}
+
+// The names of the W3C headers, as package propagation spells them.
+const traceParent, traceState = "traceparent", "tracestate"
+
+// injectCallTrace is [injectTrace] for a call on a link.
+func injectCallTrace(ctx context.Context, h *peer.CallHeader) {
+	if !trace.SpanContextFromContext(ctx).IsValid() {
+		return
+	}
+	carrier := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(ctx, carrier)
+	h.TraceParent, h.TraceState = carrier[traceParent], carrier[traceState]
+}
+
+// startCallSpan gives a call on a link the span that [Traced] gives its Connect call.
+func startCallSpan(ctx context.Context, tracer trace.Tracer, procedure string, h *peer.CallHeader) (context.Context, trace.Span) {
+	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{traceParent: h.TraceParent, traceState: h.TraceState})
+	forwarded := trace.WithAttributes(attribute.Bool("varve.forwarded", true))
+	return tracer.Start(ctx, strings.TrimPrefix(procedure, "/"), trace.WithSpanKind(trace.SpanKindServer), forwarded)
 }
 
 // annotateSpan adds a call's stream and outcome to its span. The request is nil for a session.

@@ -24,7 +24,7 @@ type operation struct {
 }
 
 func operations() []operation {
-	return slices.Concat(appendOperations(), readOperations(), streamOperations(), featureOperations(), recoveryOperations())
+	return slices.Concat(appendOperations(), forwardOperations(), readOperations(), streamOperations(), featureOperations(), recoveryOperations())
 }
 
 func TestCost(t *testing.T) {
