@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -55,6 +56,7 @@ type Core struct {
 	drain     context.CancelFunc
 	responses *budget.Responses
 	series    series
+	cluster   func() string // The name of the cluster, which is formatted once.
 }
 
 // New returns a core. It starts no goroutine.
@@ -74,6 +76,7 @@ func New(o Options) *Core {
 		o.Throttle = defaultThrottle
 	}
 	c := &Core{Options: o, Retries: newRetryCounters(), responses: budget.NewResponses(o.Memory)}
+	c.cluster = sync.OnceValue(o.Broker.ClusterName)
 	c.Draining, c.drain = context.WithCancel(context.Background())
 	return c
 }

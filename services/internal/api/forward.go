@@ -21,7 +21,7 @@ var ErrNotDelivered = errors.New("the request was not delivered to the leader")
 
 // HopTo addresses a call to another broker. The address is empty if that broker is not registered.
 func (c *Core) HopTo(by Caller, to meta.BrokerID) Hop {
-	return Hop{Broker: to, Address: c.Broker.Registry().Address(to), Cluster: c.Broker.ClusterName(), Principal: by.Principal}
+	return Hop{Broker: to, Address: c.Broker.Registry().Address(to), Cluster: c.cluster(), Principal: by.Principal}
 }
 
 // OrForward returns the local result and error of an operation, unless the error says that
