@@ -193,6 +193,9 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, r *AppendRequest, 
 	if err != nil {
 		return AppendResult{}, err
 	}
+	if out, answered, err := s.appendAtFollowedLeader(ctx, by, r, prepared); answered {
+		return out, err
+	}
 	if err := s.admitPrepared(ctx, by, r, prepared); err != nil {
 		return AppendResult{}, err
 	}

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func forwardOperations() []operation {
 	return []operation{
 		{"forward-concurrent", "record from one of 40 HTTP writers on a follower", 2000, forwardConcurrently},
+		{"forward-occasional", "record sent to a follower of one of 100 streams", 500, forwardOccasionally},
 		{"forward-tail", "request for the tail sent to a follower", 500, forwardCheckTail},
 	}
 }
@@ -48,6 +50,26 @@ func forwardConcurrently(w *world) {
 		})
 	})
 	w.wantRecords(writers + w.units)
+}
+
+// forwardOccasionally appends to each stream about once a second, which is too seldom for a cached leader.
+func forwardOccasionally(w *world) {
+	ids := w.smallStreams(100)
+	followers := make([]*nodetest.Node, len(ids))
+	for i, id := range ids {
+		followers[i] = w.Leader(id).Others()[0]
+	}
+	header, next := http.Header{"Content-Type": {"application/json"}}, 0
+	w.repeat(func() {
+		i := next % len(ids)
+		next++
+		response, answer, err := followers[i].Client.Do(w.ctx, http.MethodPost, "/v1/stream/"+ids[i].Stream.Name, header, []byte(value))
+		w.Must(err)
+		if response.StatusCode != http.StatusNoContent {
+			w.T.Fatalf("status of POST = %d (%s), want 204", response.StatusCode, answer)
+		}
+		time.Sleep(10 * time.Millisecond)
+	})
 }
 
 func forwardCheckTail(w *world) {

@@ -248,6 +248,31 @@ func TestForwardedAppendsFollowALeaderThatMoves(t *testing.T) {
 	})
 }
 
+func TestAFollowerForwardsAppendsWithoutReadingTheCatalog(t *testing.T) {
+	runForwarding(t, nodetest.Options{}, func(t *testing.T, f *forwarding) {
+		f.Must(f.append(f.Context(), "second"))
+		defer f.follower.CutCatalog()()
+		time.Sleep(500 * time.Millisecond) // The follower no longer trusts the leader that it has read there.
+		f.Must(f.append(f.Context(), "third"))
+	})
+}
+
+func TestAFollowerThatHasMissedAChangeOfLeaderFindsTheNewOne(t *testing.T) {
+	runForwarding(t, nodetest.Options{}, func(t *testing.T, f *forwarding) {
+		third := f.leader.Others()[1]
+		heal := f.Cut(third, f.follower)
+		f.Lead(third, f.id)
+		time.Sleep(300 * time.Millisecond)
+		if followed, _ := f.follower.Broker.FollowedLeader(f.id); followed != f.leader.ID {
+			t.Fatalf("the follower follows %q, want the old leader %s", followed, f.leader.ID)
+		}
+		appended := inBackground(func() error { return f.append(f.Context(), "second") })
+		heal()
+		f.Must(<-appended)
+		f.wantValues("first", "second")
+	})
+}
+
 func TestAStoppingLeaderAnswersTheCallsOnItsLinksAndClosesThem(t *testing.T) {
 	runForwarding(t, nodetest.Options{}, func(t *testing.T, f *forwarding) {
 		f.Delay(0, 10*time.Millisecond)
