@@ -46,7 +46,7 @@ func IsBrokerCall(path string) bool {
 type forwarder struct {
 	*clients
 	client connect.HTTPClient
-	dialer *peer.Dialer
+	peers  *Peers
 	hop    api.Hop
 }
 

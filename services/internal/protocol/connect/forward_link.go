@@ -31,6 +31,7 @@ func forward[T any, Request proto.Message, Response message[T]](
 	if !errors.Is(err, peer.ErrDeclined) {
 		return nil, err
 	}
+	f.peers.declined.Inc()
 	if !large {
 		response, err = overConnect(via(ctx, f), request)
 		return response, leaderErrorIn(err)
@@ -45,7 +46,7 @@ func (f *forwarder) overLink(ctx context.Context, kind peer.CallKind, large bool
 	header := peer.CallHeader{Kind: kind, Token: f.hop.Principal.Token()}
 	injectCallTrace(ctx, &header)
 	target := peer.CallTarget{Cluster: f.hop.Cluster, Broker: f.hop.Broker, Address: f.hop.Address, Bulk: large}
-	reply, err := f.dialer.CallLink(target).Call(ctx, header, request)
+	reply, err := f.peers.dialer.CallLink(target).Call(ctx, header, request)
 	if errors.Is(err, peer.ErrDeclined) {
 		return err
 	}

@@ -36,7 +36,7 @@ func TestABrokenConnectionToTheLeaderIsAnOutage(t *testing.T) {
 		{context.DeadlineExceeded, api.ClassTimeout, connect.CodeDeadlineExceeded},
 	} {
 		f := NewPeers(nil).forwarder(peer.Call, api.Hop{})
-		t.Cleanup(f.dialer.Close)
+		t.Cleanup(f.peers.dialer.Close)
 		f.client = brokenTransport{c.cause}
 		_, err := f.Append(t.Context(), recordapi.AppendRequest{Stream: api.StreamRef{Name: "logs/app"}})
 		if got := api.Classify(err); got.Class != c.class || !got.Retryable || !got.MayHaveApplied {

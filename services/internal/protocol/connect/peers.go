@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
@@ -16,7 +18,8 @@ import (
 // Peers implements facade.Peers with Connect calls.
 type Peers struct {
 	*clients
-	dialer *peer.Dialer
+	dialer   *peer.Dialer
+	declined prometheus.Counter
 }
 
 // NewPeers returns peers that are reached through dialer. Nil selects a dialer with default options.
@@ -24,7 +27,9 @@ func NewPeers(dialer *peer.Dialer) *Peers {
 	if dialer == nil {
 		dialer = peer.NewDialer(peer.DialOptions{})
 	}
-	return &Peers{clients: newClients(), dialer: dialer}
+	return &Peers{clients: newClients(), dialer: dialer, declined: prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "varve_forward_fallbacks_total", Help: "Forwarded appends, reads and tail checks that went over Connect because the link did not take them.",
+	})}
 }
 
 // Forwarder implements facade.Peers.
@@ -33,7 +38,7 @@ func (p *Peers) Forwarder(hop api.Hop) facade.Forwarder {
 }
 
 func (p *Peers) forwarder(use peer.Use, hop api.Hop) *forwarder {
-	return &forwarder{clients: p.clients, client: p.dialer.Client(use, hop.Broker, hop.Address), dialer: p.dialer, hop: hop}
+	return &forwarder{clients: p.clients, client: p.dialer.Client(use, hop.Broker, hop.Address), peers: p, hop: hop}
 }
 
 // FaultyReplicas implements facade.Peers.

@@ -81,7 +81,7 @@ func (l *replyLoad) Do(r *http.Request) (*http.Response, error) {
 // charged returns a forwarder for one such call. The caller passes its result to done, which converts the error.
 func (f *forwarder) charged() (_ *forwarder, done func(proto.Message, error) error) {
 	l := &replyLoad{HTTPClient: f.client}
-	return &forwarder{clients: f.clients, client: l, dialer: f.dialer, hop: f.hop}, func(reply proto.Message, err error) error {
+	return &forwarder{clients: f.clients, client: l, peers: f.peers, hop: f.hop}, func(reply proto.Message, err error) error {
 		if l.refusal != nil {
 			return l.refusal
 		}

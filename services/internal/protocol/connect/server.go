@@ -82,7 +82,7 @@ func New(o Options) *Server {
 		Name: "varve_rpc_failures_total", Help: "Calls that ended in an error.",
 	}, []string{"procedure", "code"})
 	if o.Registry != nil {
-		o.Registry.MustRegister(s.calls, s.failed)
+		o.Registry.MustRegister(s.calls, s.failed, o.Peers.declined)
 	}
 	s.health = grpchealth.NewStaticChecker(services...)
 	return s

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -28,6 +29,7 @@ import (
 	"github.com/varve-io/varve/services/internal/node"
 	varveconnect "github.com/varve-io/varve/services/internal/protocol/connect"
 	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/security/certs/certstest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -260,13 +262,14 @@ func TestAFollowerForwardsAppendsWithoutReadingTheCatalog(t *testing.T) {
 func TestAFollowerThatHasMissedAChangeOfLeaderFindsTheNewOne(t *testing.T) {
 	runForwarding(t, nodetest.Options{}, func(t *testing.T, f *forwarding) {
 		third := f.leader.Others()[1]
-		heal := f.Cut(third, f.follower)
+		healCatalog, heal := f.follower.CutCatalog(), f.Cut(third, f.follower)
 		f.Lead(third, f.id)
-		time.Sleep(300 * time.Millisecond)
+		time.Sleep(300 * time.Millisecond) // The follower no longer trusts the leader that it has read in the catalog.
 		if followed, _ := f.follower.Broker.FollowedLeader(f.id); followed != f.leader.ID {
 			t.Fatalf("the follower follows %q, want the old leader %s", followed, f.leader.ID)
 		}
 		appended := inBackground(func() error { return f.append(f.Context(), "second") })
+		healCatalog()
 		heal()
 		f.Must(<-appended)
 		f.wantValues("first", "second")
@@ -375,8 +378,13 @@ func TestTheLeaderChecksTheTokenOfEachCallOnALink(t *testing.T) {
 func TestALargeAppendAvoidsTheLinkAndALargePageIsCharged(t *testing.T) {
 	runForwarding(t, nodetest.Options{Flags: leastMemory.Flags}, func(t *testing.T, f *forwarding) {
 		large := strings.Repeat("0123456789", 70_000) // Its page has several parts.
+		const fallbacks = "varve_forward_fallbacks_total"
+		before := f.follower.Scrape()[fallbacks]
 		f.Must(f.append(f.Context(), large))
 		f.wantConnectCalls(1)
+		if got := f.follower.Scrape()[fallbacks] - before; got != 1 {
+			t.Errorf("%s rose by %v, want 1", fallbacks, got)
+		}
 
 		leader := f.forwarder("")
 		read := func() (*recordapi.Page, error) {
@@ -408,6 +416,7 @@ func TestALeaderWithoutMemoryForRequestsLeavesACallToConnect(t *testing.T) {
 	runForwarding(t, nodetest.Options{}, func(t *testing.T, f *forwarding) {
 		pool, limit := f.leader.Edge.Memory(), f.leader.Node.Memory.Account(memory.Requests).Max()
 		var all budget.Share
+		synctest.Wait() // Earlier calls give their memory back.
 		if !pool.TryGrow(&all, limit, limit) {
 			t.Fatalf("the pool holds %d bytes, want 0", pool.Load())
 		}
@@ -416,6 +425,17 @@ func TestALeaderWithoutMemoryForRequestsLeavesACallToConnect(t *testing.T) {
 		pool.Release(&all)
 		f.Must(<-appended)
 		f.wantValues("first", "second")
+	})
+}
+
+func TestBrokersWithCertificatesForwardOverALink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, f := certstest.NewCA(t, "brokers"), new(forwarding)
+		dir := certstest.BrokerDir(ca.IssueBroker(net.IPv4(127, 0, 1, 1), net.IPv4(127, 0, 1, 2)), ca)
+		// The flag --permissive lets the test's clients use plaintext.
+		f.begin(nodetest.Start(t, nodetest.Options{Brokers: 2, Tokens: true, Flags: []string{"--certs-dir=" + dir, "--permissive"}, Tune: f.observe}))
+		f.Must(f.append(f.Context(), "second"))
+		f.wantConnectCalls(0)
 	})
 }
 
