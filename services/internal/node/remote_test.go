@@ -31,6 +31,10 @@ type fakeBrokers struct {
 }
 
 func (f *fakeBrokers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == peer.CallPath {
+		http.NotFound(w, r)
+		return
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hosts = append(f.hosts, r.Host)
@@ -60,7 +64,9 @@ func (f *fakeBrokers) serve(t *testing.T) *peer.Dialer {
 	l := network.Listen()
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
-	return peer.NewDialer(peer.DialOptions{Reach: map[string]string{"b": "proxy:2"}, DialContext: network.Dial})
+	dialer := peer.NewDialer(peer.DialOptions{Reach: map[string]string{"b": "proxy:2"}, DialContext: network.Dial})
+	t.Cleanup(dialer.Close)
+	return dialer
 }
 
 // callBroker makes the call of the given name.

@@ -70,7 +70,7 @@ func (r *refusingTransport) Do(request *http.Request) (*http.Response, error) {
 
 func TestForwardedRequestNamesItsCallerAndCluster(t *testing.T) {
 	transport, hop := new(refusingTransport), api.Hop{Address: "127.0.0.1:1", Cluster: "c", Principal: access.Bearer("token")}
-	leader := &forwarder{client: transport, hop: hop}
+	leader := forwarderWith(transport, hop)
 	if _, err := leader.CheckTail(t.Context(), api.ShardRef{Stream: api.StreamRef{Name: "a/b"}}); !errors.Is(err, api.ErrNotDelivered) {
 		t.Errorf("call after a refused dial = %v, want ErrNotDelivered", err)
 	}

@@ -16,6 +16,15 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
+// forwarderWith returns a forwarder that opens no link, and makes its Connect calls with a transport of the test.
+func forwarderWith(transport connect.HTTPClient, hop api.Hop) *forwarder {
+	peers := NewPeers(nil)
+	peers.dialer.Close()
+	f := peers.forwarder(peer.Call, hop)
+	f.client = transport
+	return f
+}
+
 // brokenTransport fails every request with its error.
 type brokenTransport struct{ err error }
 
@@ -35,9 +44,7 @@ func TestABrokenConnectionToTheLeaderIsAnOutage(t *testing.T) {
 		{context.Canceled, api.ClassCanceled, connect.CodeCanceled},
 		{context.DeadlineExceeded, api.ClassTimeout, connect.CodeDeadlineExceeded},
 	} {
-		f := NewPeers(nil).forwarder(peer.Call, api.Hop{})
-		t.Cleanup(f.peers.dialer.Close)
-		f.client = brokenTransport{c.cause}
+		f := forwarderWith(brokenTransport{c.cause}, api.Hop{})
 		_, err := f.Append(t.Context(), recordapi.AppendRequest{Stream: api.StreamRef{Name: "logs/app"}})
 		if got := api.Classify(err); got.Class != c.class || !got.Retryable || !got.MayHaveApplied {
 			t.Errorf("after %q: got %+v, want class %d, retryable, with an unknown outcome", c.cause, got, c.class)

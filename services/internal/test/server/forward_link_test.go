@@ -3,6 +3,8 @@ package server_test
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/hex"
 	"net"
 	"net/http"
@@ -432,8 +434,19 @@ func TestBrokersWithCertificatesForwardOverALink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, f := certstest.NewCA(t, "brokers"), new(forwarding)
 		dir := certstest.BrokerDir(ca.IssueBroker(net.IPv4(127, 0, 1, 1), net.IPv4(127, 0, 1, 2)), ca)
-		// The flag --permissive lets the test's clients use plaintext.
-		f.begin(nodetest.Start(t, nodetest.Options{Brokers: 2, Tokens: true, Flags: []string{"--certs-dir=" + dir, "--permissive"}, Tune: f.observe}))
+		c := nodetest.Start(t, nodetest.Options{Brokers: 2, Tokens: true, Flags: []string{"--certs-dir=" + dir}, Tune: f.observe})
+		roots := x509.NewCertPool()
+		roots.AddCert(ca.Leaf)
+		for _, n := range c.Nodes {
+			host, _, err := net.SplitHostPort(n.Address)
+			c.Must(err)
+			config := &tls.Config{RootCAs: roots, ServerName: host, NextProtos: []string{"h2"}}
+			n.Client = nodetest.NewClient(func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := c.Dial(ctx, network, address)
+				return struct{ net.Conn }{tls.Client(conn, config)}, err // The client takes it for plaintext.
+			}, n.Address, c.RootToken)
+		}
+		f.begin(c)
 		f.Must(f.append(f.Context(), "second"))
 		f.wantConnectCalls(0)
 	})
