@@ -20,6 +20,11 @@ import (
 // read directly. Count is not meaningful in the result.
 func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision int64) (*etcdserverpb.RangeResponse, error) {
 	if !s.usesOwnMember() {
+		ctx, done, err := s.call(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer done()
 		r, err := s.get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision))
 		if err == nil {
 			s.remoteTerm.Store(r.Header.RaftTerm)
@@ -35,8 +40,7 @@ func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision
 		scope.SetStale()
 	default:
 		began := time.Now()
-		// After this, the member has applied everything that was committed before.
-		if err := s.server.LinearizableReadNotify(ctx); err != nil {
+		if err := s.catchUp(ctx); err != nil {
 			return nil, err
 		}
 		scope.SetCurrent(true)
@@ -60,6 +64,17 @@ func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision
 	}
 	n := min(len(r.KVs), int(max(limit, 1)))
 	return &etcdserverpb.RangeResponse{Header: &etcdserverpb.ResponseHeader{Revision: r.Rev}, Kvs: r.KVs[:n], More: n < len(r.KVs)}, nil
+}
+
+// catchUp waits until the member has applied everything that was committed before. Most reads do not wait,
+// and so need no context that ends with the store.
+func (s *Store) catchUp(ctx context.Context) error {
+	ctx, done, err := s.call(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return s.server.LinearizableReadNotify(ctx)
 }
 
 func (s *Store) mayReadRecent(ctx context.Context) bool {

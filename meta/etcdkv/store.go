@@ -48,24 +48,30 @@ func (s *Store) keyValue(kv *mvccpb.KeyValue) (kvstore.KeyValue, error) {
 
 // call makes a context that also ends when the store closes or fails, and as [Store.PrepareClose] describes.
 func (s *Store) call(ctx context.Context) (context.Context, context.CancelFunc, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, nil, meta.Errorf(meta.ErrUnavailable, "%w", err)
-	}
-	if s.calls.Err() != nil {
-		return nil, nil, meta.Errorf(meta.ErrUnavailable, "%w", context.Cause(s.calls))
+	if err := s.checkCall(ctx); err != nil {
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(s.calls, cancel)
 	return ctx, func() { stop(); cancel() }, nil
 }
 
+// checkCall fails if the context of [Store.call] would have ended already.
+func (s *Store) checkCall(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return meta.Errorf(meta.ErrUnavailable, "%w", err)
+	}
+	if s.calls.Err() != nil {
+		return meta.Errorf(meta.ErrUnavailable, "%w", context.Cause(s.calls))
+	}
+	return nil
+}
+
 // Get implements kvstore.KV.
 func (s *Store) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
-	ctx, done, err := s.call(ctx)
-	if err != nil {
+	if err := s.checkCall(ctx); err != nil {
 		return kvstore.KeyValue{}, false, 0, err
 	}
-	defer done()
 	r, err := s.firstKeys(ctx, s.opt.Prefix+key, "", 0, 0)
 	if err != nil {
 		return kvstore.KeyValue{}, false, 0, translate(err, meta.ErrUnavailable)
@@ -80,11 +86,9 @@ func (s *Store) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, me
 
 // Range implements kvstore.KV.
 func (s *Store) Range(ctx context.Context, q kvstore.RangeRequest) (kvstore.Page, error) {
-	ctx, done, err := s.call(ctx)
-	if err != nil {
+	if err := s.checkCall(ctx); err != nil {
 		return kvstore.Page{}, err
 	}
-	defer done()
 	from := s.opt.Prefix + q.Prefix
 	end := clientv3.GetPrefixRangeEnd(from)
 	if q.After != "" {
