@@ -65,6 +65,9 @@ func (r *Replica) settle() bool {
 	case d.lineage == 0 && d.tail.lsn == 0: // also a broken copy: it stays a stranger
 		l := d.local()
 		l.lineage, l.instance = a.Lineage, a.Instance
+		if r.followsFirstEpoch() {
+			l.promise = max(l.promise, firstEpoch)
+		}
 		r.writeLocal(l)
 		return r.role != Stopped
 	case d.lineage < a.Lineage:

@@ -222,6 +222,9 @@ func (r *Replica) open() {
 	}
 	r.role = Opening
 	r.appendEntry(entry.Open, p.Encode(), r.now, true)
+	if r.epoch == firstEpoch { // Its commit shows readers nothing, and the first batch usually follows at once.
+		r.flowing = r.cfg.Limits.HoldCommit
+	}
 }
 
 // ownEnd is how far this copy counts: up to what is durable.

@@ -23,6 +23,7 @@ func (w *world) to(f *node, kind MessageKind, e meta.Epoch, m Message) Message {
 func TestE29_AdoptedIsNeverCut(t *testing.T) {
 	twin(t, Twins{TruncateAdopted: true}, func(t *testing.T, twins Twins) {
 		w := newWorld(t, 3, twins)
+		w.epoch = firstEpoch // The leader of that epoch reconciles no empty follower.
 		w.grant(0)
 		var late []Message
 		for range 40 {

@@ -60,7 +60,7 @@ func (r *Replica) onFenceAnswer(p *peer, m *Message) {
 	r.forget(p)
 	*p = peer{
 		member: p.member, seat: p.seat, seated: p.seated, learner: m.Adopted && m.Round == p.seated, known: p.known, fenced: true, boot: m.Boot, instance: m.Instance, stamp: m.Stamp, stranger: m.Stranger,
-		vector: m.Vector, first: m.First, last: m.Last, commit: m.Commit,
+		vector: m.Vector, first: m.First, last: m.Last, commit: m.Commit, reconciled: startsEmpty(m),
 	}
 }
 

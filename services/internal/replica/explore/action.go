@@ -112,6 +112,9 @@ func (s *state) after(a action) *state {
 	switch a.verb {
 	case grant:
 		n.left.elections--
+		if n.row.Epoch == 0 && !s.x.Fresh {
+			n.row.Epoch++ // Epoch 1 has a shorter election, which would leave out orders that later ones have.
+		}
 		n.row.Epoch++
 		n.row.Revision++
 		n.row.Leader, n.row.Boot = n.nodes[a.node].self, n.nodes[a.node].boot
@@ -157,6 +160,13 @@ func (s *state) after(a action) *state {
 // to forget its copy. Other leaders never do: they hear of it from the copies.
 func (s *state) announce() {
 	leader := index(s.row.Leader)
+	if s.x.Fresh && s.row.Epoch == 1 {
+		for i := range s.nodes {
+			if i != leader {
+				s.rows = append(s.rows, notice{i, s.row})
+			}
+		}
+	}
 	if s.x.Changes == 0 {
 		s.assign(leader)
 		return

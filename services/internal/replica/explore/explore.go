@@ -21,6 +21,7 @@ type Options struct {
 	Rots      int // logs that a start finds broken
 	Changes   int // sets of members that are asked for
 
+	Fresh     bool // the shard is new: its first epoch is 1, and followers begin with that row at any time
 	Sizes     bool // changes also make the set larger or smaller
 	Periodic  bool // nodes answer from the page cache
 	Resend    bool // the records are one, which its producer sends again and again, for offset 0
@@ -113,7 +114,11 @@ func (x *explorer) begin() *state {
 	}
 	s.row.Revision, s.row.Shard, s.row.Lineage, s.row.Instance, s.row.Now = 1, shard, lineage, 1, now
 	for i := range s.nodes {
-		s.assign(i)
+		if x.Fresh {
+			s.touch(i)
+		} else {
+			s.assign(i)
+		}
 	}
 	s.settle()
 	return s

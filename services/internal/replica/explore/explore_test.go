@@ -25,6 +25,9 @@ var worlds = []struct {
 	least int
 }{
 	{"elections", 0, Options{Elections: 3, Writes: 1}, 45_000},
+	{"new shard", 0, Options{Fresh: true, Elections: 2, Writes: 1}, 2400},
+	{"new shard, restart", 0, Options{Fresh: true, Elections: 2, Restarts: 1}, 7000},
+	{"new shard, slow disks, power cut", 0, Options{Fresh: true, Elections: 1, Writes: 1, SlowDisks: true, PowerCuts: 1}, 1600},
 	{"resend", 0, Options{Elections: 2, Writes: 2, Resend: true}, 5500},
 	{"late answers", 0, Options{Elections: 2, Late: true}, 2700},
 	{"requests again", 0, Options{Elections: 2, Again: true}, 1400},

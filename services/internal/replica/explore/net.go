@@ -170,6 +170,9 @@ func (s *state) alive(p *parcel) bool {
 // useful reports whether the message does something now.
 func (s *state) useful(p *parcel) bool {
 	to := s.nodes[p.to]
+	if s.x.Fresh && to.r.Durable().Lineage() == 0 {
+		return false // A broker reads the row first.
+	}
 	if p.Kind == replica.MsgFence && p.Epoch == to.promise() {
 		return !to.fenced && !to.standing()
 	}
