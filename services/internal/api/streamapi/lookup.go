@@ -71,5 +71,5 @@ func (s Streams) resolveOrCreate(ctx context.Context, by api.Caller, r LookupReq
 	if _, err := s.core.CreateStream(ctx, create, r.Verb == access.Append); err != nil && !errors.Is(err, meta.ErrExists) {
 		return api.Stream{}, err
 	}
-	return s.broker.Streams().Load(catalog.Recent(ctx), n)
+	return s.broker.Streams().Get(catalog.Recent(ctx), n, 0)
 }

@@ -53,6 +53,9 @@ func (s Streams) Create(ctx context.Context, by api.Caller, r CreateStreamReques
 	if err != nil {
 		return api.Stream{}, err
 	}
+	if st, ok := s.broker.Streams().Created(row); ok {
+		return st, nil
+	}
 	return s.core.Refresh(ctx, row)
 }
 

@@ -25,6 +25,9 @@ type Stream struct {
 	catalog.StreamRow
 	Effective catalog.StreamConfig
 	Namespace catalog.NamespaceConfig
+	// FirstLineage is the lineage in which the stream's only shard was created. It is 0 unless the
+	// row comes from the creation itself; see [Cache.Created].
+	FirstLineage meta.Lineage
 
 	slots   slots
 	growths uint32 // The sum of those counters before the row was read.
@@ -158,7 +161,7 @@ func (c *Cache) CreateOnUse(ctx context.Context, name meta.StreamName, reading b
 	if _, err := c.create(ctx, catalog.CreateStream{Name: name}, !reading); err != nil && !errors.Is(err, meta.ErrExists) {
 		return s, err
 	}
-	return c.Load(catalog.Recent(ctx), name)
+	return c.Get(catalog.Recent(ctx), name, 0)
 }
 
 // Create creates a stream. With [Options.AutoCreate] it also creates a missing namespace.
@@ -179,17 +182,45 @@ func (c *Cache) CreateFor(ctx context.Context, req catalog.CreateStream, written
 }
 
 func (c *Cache) create(ctx context.Context, req catalog.CreateStream, written bool) (catalog.StreamRow, error) {
-	place := c.opts.Place
-	if !written {
-		place = nil
-	}
 	if c.opts.Admit != nil {
 		if err := c.opts.Admit(ctx, req.Name, written); err != nil {
 			return catalog.StreamRow{}, err
 		}
 	}
-	row, _, err := c.opts.Catalog.Streams().CreatePlaced(ctx, req, place)
+	growths := c.sum(slotsOf(req.Name))
+	var lineage meta.Lineage
+	row, created, err := c.opts.Catalog.Streams().CreatePlaced(ctx, req, func(shard catalog.ShardRow) (catalog.ShardRow, error) {
+		lineage = shard.Lineage
+		if written && c.opts.Place != nil {
+			return c.opts.Place(shard)
+		}
+		return shard, nil
+	})
+	c.Forget(req.Name)
+	if created {
+		c.putCreated(ctx, row, lineage, growths)
+	}
 	return row, err
+}
+
+// putCreated caches a new stream, so that its first use need not read it. Growths is from before the creation.
+func (c *Cache) putCreated(ctx context.Context, row catalog.StreamRow, lineage meta.Lineage, growths uint32) {
+	ns, err := c.opts.Catalog.Namespace(catalog.Recent(ctx), row.Name.Namespace)
+	if err != nil {
+		return // The first use reads the stream.
+	}
+	s := c.Effective(row, ns.Config)
+	s.FirstLineage = lineage
+	s.growths = growths
+	c.rows.Put(row.Name, &s)
+}
+
+// Created returns the stream of a row that [Cache.CreateFor] has just returned, if it is in the cache.
+func (c *Cache) Created(row catalog.StreamRow) (Stream, bool) {
+	if s := c.cached(row.Name, row.Incarnation); s != nil {
+		return *s, true
+	}
+	return Stream{}, false
 }
 
 // Namespace returns the settings of the namespace in which [Cache.Create] would create a stream.

@@ -60,6 +60,7 @@ func (f *fixture) create(config catalog.StreamConfig) meta.Incarnation {
 	f.t.Helper()
 	row, err := f.Create(f.t.Context(), catalog.CreateStream{Name: app, Config: config})
 	f.must(row, err)
+	f.Forget(app) // As on a broker that has not created the stream.
 	return row.Incarnation
 }
 
@@ -104,6 +105,31 @@ func TestARowThatWasReadDuringAGrowthIsNotServedAgain(t *testing.T) {
 	first, second := f.get(0), f.get(0)
 	if a, b := f.MayHaveGrown(&first), f.MayHaveGrown(&second); !a || b {
 		t.Errorf("MayHaveGrown = %t for the first row and %t for the second, want true and false", a, b)
+	}
+}
+
+func TestANewStreamIsCachedByItsCreation(t *testing.T) {
+	f := newFixture(t, Options{AutoCreate: true})
+	f.must(f.Create(t.Context(), catalog.CreateStream{Name: app}))
+	s := f.get(0)
+	if f.loads != 0 {
+		t.Errorf("loads after the creation = %d, want 0", f.loads)
+	}
+	shard, err := f.catalog.Shard(t.Context(), s.Shard(0))
+	f.must(shard, err)
+	if s.FirstLineage != shard.Lineage {
+		t.Errorf("first lineage = %d, want %d", s.FirstLineage, shard.Lineage)
+	}
+}
+
+func TestAStreamThatChangedDuringItsCreationIsReadAgain(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.must(f.catalog.Namespaces().Create(t.Context(), app.Namespace, catalog.NamespaceConfig{}, ""))
+	f.kv.afterGet = sync.OnceFunc(func() { f.Grown(app) })
+	f.must(f.Create(t.Context(), catalog.CreateStream{Name: app}))
+	f.get(0)
+	if f.loads != 1 {
+		t.Errorf("loads after the creation = %d, want 1", f.loads)
 	}
 }
 

@@ -96,7 +96,7 @@ func (x *exchange) createNew(c *creation) error {
 			x.discardIfRefused(err, &st)
 			return err
 		}
-	} else if ends, err = x.endsForWriter(&st); err != nil {
+	} else if ends, err = x.endsAtCreation(&st); err != nil {
 		return api.OutcomeUnknown(err)
 	}
 	scheme := "http"
@@ -106,6 +106,14 @@ func (x *exchange) createNew(c *creation) error {
 	x.w.Header().Set("Location", scheme+"://"+x.r.Host+x.r.URL.EscapedPath())
 	x.writeDescription(http.StatusCreated, &st, ends)
 	return nil
+}
+
+// endsAtCreation returns the ends of a stream that this request has created without content.
+func (x *exchange) endsAtCreation(st *api.Stream) (recordapi.ShardEnds, error) {
+	if st.FirstLineage == 0 {
+		return x.endsForWriter(st)
+	}
+	return recordapi.ShardEnds{Incarnation: st.Incarnation, Lineage: st.FirstLineage}, nil
 }
 
 // storeInitial stores the content of a PUT, and returns the end of the shard after it.
