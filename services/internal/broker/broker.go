@@ -272,7 +272,7 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	}
 	// Not held for being asked for: only who leads or is named a member holds it.
 	unheld := newShard(b, id, 0, replica.NewDurable())
-	if _, err := unheld.grantUnheld(ctx, row); elsewhere(err) {
+	if _, err := unheld.grantUnheld(ctx, row); elsewhere(err) || errors.Is(err, meta.ErrNotFound) {
 		return nil, b.named(err)
 	}
 	s, later, err := b.shards.hold(b, id)

@@ -12,15 +12,25 @@ import (
 const manyShards = 256
 
 // firstEpoch places a shard that is created together with its first record. It leaves the row as it is
-// if the known brokers are too few, because the election reads their list again.
+// if [placer.placeNew] fails, because the election reads the list of brokers again.
 func (p *placer) firstEpoch(row catalog.ShardRow) (catalog.ShardRow, error) {
-	b := p.b
-	if b.closing.Load() || b.registry.CutOff() {
+	leader, members, ok := p.placeNew(row)
+	if !ok {
 		return row, nil
 	}
-	_, leader, members := p.place(row)
-	if len(members) < max(b.ConfiguredReplicas(), 2) {
-		return row, nil
+	return catalog.Granted(row, meta.Member{Broker: leader.ID, Storage: leader.Storage}, leader.Boot, members)
+}
+
+// placeNew chooses the leader and the members of a new stream's only shard, for a request that this broker
+// has received. It uses the brokers that the registry knows, and fails if those are too few or may have changed.
+func (p *placer) placeNew(row catalog.ShardRow) (leader catalog.BrokerRow, members []meta.Member, ok bool) {
+	b := p.b
+	if b.closing.Load() || b.registry.CutOff() {
+		return leader, nil, false
+	}
+	_, leader, members = p.place(row)
+	if len(members) < max(b.ConfiguredReplicas(), 2) || !p.allConnected(members) {
+		return leader, nil, false
 	}
 	// Leading it here saves forwarding the record. That ends a tenth above this broker's share.
 	own, held := b.registry.Self(), b.shards.len()
@@ -28,7 +38,51 @@ func (p *placer) firstEpoch(row catalog.ShardRow) (catalog.ShardRow, error) {
 	if held >= manyShards && int(b.leading.Load())*len(members) <= held+held/10 && mayLead {
 		leader = own
 	}
-	return catalog.Granted(row, meta.Member{Broker: leader.ID, Storage: leader.Storage}, leader.Boot, members)
+	return leader, members, true
+}
+
+// allConnected reports whether each other member is connected under its storage id. The registry may not
+// know yet that a broker has a new disk, and the shard would then begin with a replica that does not count.
+func (p *placer) allConnected(members []meta.Member) bool {
+	connections, _ := p.b.connections.all()
+	for _, m := range members {
+		if m == p.b.self {
+			continue
+		}
+		known := slices.ContainsFunc(connections, func(c connection) bool { return c.Peer == m })
+		if !known || !p.b.network.Connected(m.Broker) {
+			return false
+		}
+	}
+	return true
+}
+
+// isNewAndSingle reports whether a shard has never had replicas and is the only one of its stream. Internal
+// streams do not count, because all brokers must predict their leaders.
+func (p *placer) isNewAndSingle(row catalog.ShardRow) bool {
+	return row.State == catalog.ShardCreated && !row.ID.Stream.Internal() && p.b.streams.KnownShards(row.ID) == 1
+}
+
+// placeNow is [placer.place] for a grant. Members stay for a long time, so it first reads the brokers
+// and the stream's other shards, except where [placer.placeNew] can do without them.
+func (p *placer) placeNow(ctx context.Context, row catalog.ShardRow) (t transition, leader catalog.BrokerRow, members []meta.Member, err error) {
+	b := p.b
+	if p.isNewAndSingle(row) {
+		if leader, members, ok := p.placeNew(row); ok {
+			return form, leader, members, nil
+		}
+	}
+	var stream []catalog.ShardRow
+	if judge(row, b.self, b.descends, b.boot) == form {
+		if err := b.registry.Refresh(ctx); err != nil {
+			return t, leader, nil, err
+		}
+		if stream, err = p.streamRows(ctx, row.ID); err != nil {
+			return t, leader, nil, err
+		}
+	}
+	t, leader, members = p.place(row, stream...)
+	return t, leader, members, nil
 }
 
 // streamRows reads the rows of all shards of a shard's stream, unless they cannot affect its placement.

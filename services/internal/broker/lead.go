@@ -224,16 +224,21 @@ func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream S
 		return row, stream, err
 	}
 	if row.Epoch == 1 { // A later epoch has records, which retention removes by these settings.
-		ctx = catalog.Recent(ctx)
+		stream, err = s.b.streams.Get(catalog.Recent(ctx), s.id.Stream, s.id.Incarnation)
+		return row, stream, err
 	}
 	stream, err = s.b.streams.Load(ctx, s.id.Stream)
 	return row, stream, err
 }
 
 // rowToLead reads a shard's row. A recent one will do if it grants the epoch to this process and has
-// other members: any row can be replaced right after it was read, and their promises decide.
+// other members: any row can be replaced right after it was read, and their promises decide. So will
+// that of a new shard, because the grant that must follow compares it.
 func (b *Broker) rowToLead(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error) {
 	return b.opts.Catalog.Shards().Recent(ctx, id, func(row catalog.ShardRow) bool {
+		if row.State == catalog.ShardCreated {
+			return true
+		}
 		return row.Leader == b.self && row.Boot == b.boot && len(row.Members) > 1
 	})
 }
@@ -344,16 +349,10 @@ func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func())
 			return row, err
 		}
 		next := row
-		var stream []catalog.ShardRow
-		if judge(row, s.b.self, s.b.descends, s.b.boot) == form { // for good: it is worth a look at who is there now
-			if err := s.b.registry.Refresh(ctx); err != nil {
-				return row, err
-			}
-			if stream, err = s.b.placer.streamRows(ctx, s.id); err != nil {
-				return row, err
-			}
+		move, to, members, err := s.b.placer.placeNow(ctx, row)
+		if err != nil {
+			return row, err
 		}
-		move, to, members := s.b.placer.place(row, stream...)
 		leader, boot := meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot
 		if move == keep && s.needsEpoch(row) {
 			move = grant
@@ -403,6 +402,11 @@ func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func())
 			return next, nil
 		case errors.Is(err, meta.ErrConflict):
 			continue // somebody wrote first: look again
+		case errors.Is(err, meta.ErrNotFound):
+			if _, gone := cat.Shard(ctx, s.id); gone != nil { // It also says whether the stream was deleted.
+				return row, gone
+			}
+			return row, err
 		case errors.Is(err, meta.ErrUnknown):
 			if _, _, err := cat.Shards().Settle(ctx, row, next); err != nil && ctx.Err() != nil {
 				return row, err

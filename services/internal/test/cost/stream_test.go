@@ -3,6 +3,8 @@
 package cost_test
 
 import (
+	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +20,7 @@ func streamOperations() []operation {
 		{"create", "stream", 8, create}, // A broker waits for the journal in the first ten creations.
 		{"create-many", "stream", 200, create},
 		{"first-append", "new stream", 100, firstAppend},
+		{"create-append-http", "stream with its first record", 90, createAndAppend},
 		{"purge", "stream with a segment", 10, purging((*world).segmentStreams)},
 		{"purge-packed", "stream in a pack", 100, purging((*world).smallStreams)},
 		{"archive-segment", "segment of 8 MiB", 4, archiveSegments},
@@ -47,6 +50,36 @@ func firstAppend(w *world) {
 	w.repeat(func() {
 		w.appendTo(ids[0].Stream.String())
 		ids = ids[1:]
+	})
+}
+
+// createAndAppend sends PUT and POST through each broker in turn, as a load balancer does. The brokers
+// hold a few hundred streams already.
+func createAndAppend(w *world) {
+	w.smallStreams(300)
+	header := http.Header{"Content-Type": {"application/octet-stream"}}
+	created := 0
+	send := func(method string, body []byte, want int) {
+		path := fmt.Sprintf("/v1/stream/new-%04d", created)
+		response, answer, err := w.Nodes[created%len(w.Nodes)].Client.Do(w.ctx, method, path, header, body)
+		w.Must(err)
+		if response.StatusCode != want {
+			w.T.Fatalf("status of %s = %d (%s), want %d", method, response.StatusCode, answer, want)
+		}
+	}
+	next := func() {
+		send(http.MethodPut, nil, http.StatusCreated)
+		send(http.MethodPost, []byte(value), http.StatusNoContent)
+		created++
+	}
+	w.quiesce()
+	for range 11 * len(w.Nodes) { // A broker waits for the journal in the first ten creations.
+		next()
+	}
+	w.measure(func() {
+		for range w.units {
+			next()
+		}
 	})
 }
 
