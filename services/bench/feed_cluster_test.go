@@ -44,7 +44,7 @@ func startFeedCluster(b *testing.B, flags ...string) *feedCluster {
 func startFeedPair(b *testing.B, flags ...string) (fed, plain *feedCluster) {
 	fed, plain = startFeedCluster(b, flags...), startFeedCluster(b, flags...)
 	_, err := varvev1connect.NewFeedServiceClient(fed.http, fed.url()).CreateFeed(b.Context(), &varvev1.CreateFeedRequest{
-		Stream: feedName, Shards: feedShards, Feed: &varvev1.Feed{Patterns: []string{"u*"}},
+		Stream: feedName, Shards: feedShards, Feed: &varvev1.Feed{Patterns: []string{"chat/*"}},
 	})
 	fed.must(err)
 	return fed, plain
