@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check stack stack-down chaos explore sim invariants bench compare soak clean
+.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-bench test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check stack stack-down chaos explore sim invariants bench compare soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -48,6 +48,9 @@ test-model:     # Check random histories against a model, in memory and on three
 
 test-cost:      # Compare the work of the main operations with a committed table. ARGS=-update rewrites the table.
 	go test -vet=off -tags=cost -count=1 ./services/internal/test/cost $(ARGS)
+
+test-bench:     # Run every benchmark once at a tiny size, to show that it still works (deps). Name some in ARGS.
+	go run ./infra/bench -tiny $(ARGS)
 
 test-short:     # Run the tests of the quick packages, at reduced sizes.
 	go run ./infra/ci/testrun -short $(ARGS)

@@ -9,5 +9,9 @@
 //
 // The exit code is 1 if a row is missed or a benchmark fails. The other rows still run.
 //
+// With -tiny it is `make test-bench`. It finds every benchmark in the source of the tree, also those without a row, and
+// runs each once at a tiny size. It judges no figure, and fails only if a benchmark fails or lacks the result of a row.
+//
 //	usage: go run ./infra/bench [-v] [-pairs N] [-list] [ROW...]
+//	       go run ./infra/bench -tiny [-v] [BENCHMARK...]
 package main

@@ -16,7 +16,19 @@ import (
 func main() {
 	verbose := flag.Bool("v", false, "show what each benchmark measured")
 	list := flag.Bool("list", false, "describe all rows, and run none")
+	tiny := flag.Bool("tiny", false, "run every benchmark, or the named ones, once at a tiny size")
 	flag.Parse()
+	log := io.Discard
+	if *verbose {
+		log = os.Stderr
+	}
+	if *tiny {
+		if err := runAllTiny(flag.Args(), os.Stdout, log); err != nil {
+			fmt.Fprintln(os.Stderr, "bench:", err)
+			os.Exit(1)
+		}
+		return
+	}
 	if *list {
 		printList(os.Stdout)
 		return
@@ -26,10 +38,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(2)
 	}
-	benchmarks := runner{log: io.Discard, outputs: map[string]output{}}
-	if *verbose {
-		benchmarks.log = os.Stderr
-	}
+	benchmarks := runner{log: log, outputs: map[string]output{}}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	began := time.Now()
 	passed := printTable(ctx, os.Stdout, os.Stderr, selected, benchmarks.measure)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/testkit/gotest"
 	"github.com/varve-io/varve/infra/testkit/server"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
@@ -38,18 +39,18 @@ func lastReleaseWithoutPages(b *testing.B) string {
 // its rows are packed, against release 0.4.0. The load is that of BenchmarkMillion, except that the streams hibernate
 // after 20 s, and that there is no quota, which would slow the release down far more.
 func BenchmarkStreamCost(b *testing.B) {
-	const streams = 100_000
+	streams, hibernateAfter := pairs.Size(100_000, 100), pairs.Size("20s", tinyHibernation)
 	cost := func(binary string) float64 {
 		dir := b.TempDir()
-		r := newMillionWith(b, binary, dir, 1, millionBucket(b, dir), "--auto-create", "--memory-limit=2GiB", "--hibernate-after=20s")
+		r := newMillionWith(b, binary, dir, 1, millionBucket(b, dir), "--auto-create", "--memory-limit=2GiB", "--hibernate-after="+hibernateAfter)
 		r.phase("set up", r.createFeed)
 		before, _ := r.usage()
 		r.phase("create", func() { r.create(0, streams) })
 		r.phase("hibernate", r.awaitHibernation)
-		r.phase("pack", func() { r.awaitPacking(70 * time.Second) })
+		r.phase("pack", func() { r.awaitPacking(catalogQuiet()) })
 		after, _ := r.usage()
 		r.Kill()
-		b.Logf("%.3f ms of processor time for a stream", (after-before)/streams*1000)
+		b.Logf("%.3f ms of processor time for a stream", (after-before)/float64(streams)*1000)
 		return after - before
 	}
 	release := lastReleaseWithoutPages(b)
@@ -63,7 +64,7 @@ func BenchmarkStreamCost(b *testing.B) {
 func BenchmarkCatalogStart(b *testing.B) {
 	release := lastReleaseWithoutPages(b)
 	for b.Loop() {
-		sides := []*millionRun{newFilled(b, launcher.Binary(b), *millionStreams, true), newFilled(b, release, *millionStreams, true)}
+		sides := []*millionRun{newFilled(b, launcher.Binary(b), millionSize(), true), newFilled(b, release, millionSize(), true)}
 		var seconds [2][]float64
 		for range 3 {
 			for i, r := range sides {
@@ -82,15 +83,16 @@ func BenchmarkCatalogStart(b *testing.B) {
 // and takes a snapshot. Its catalog is filled directly with the rows of empty streams without a TTL.
 func BenchmarkFilledCatalog(b *testing.B) {
 	for b.Loop() {
-		r := newFilled(b, launcher.Binary(b), *filledStreams, false)
+		r := newFilled(b, launcher.Binary(b), pairs.Size(*filledStreams, 100), false)
 		r.Brokers[0].AddFlags("--memory-limit=1GiB")
-		r.phase("create 1,000", func() { r.create(0, 1000) })
-		r.phase("append 1,000", func() {
-			for i := range 1000 {
+		added := pairs.Size(1000, 10)
+		r.phase(fmt.Sprint("create ", added), func() { r.create(0, added) })
+		r.phase(fmt.Sprint("append ", added), func() {
+			for i := range added {
 				r.write("POST", 0, i)
 			}
 		})
-		r.streams += 1000
+		r.streams += added
 		r.phase("list", r.list)
 		r.phase("console", r.console)
 		r.phase("snapshot", func() { r.command("snapshot", "create", "--timeout=0") })
@@ -198,7 +200,7 @@ func BenchmarkQuotaProposals(b *testing.B) {
 		var callers sync.WaitGroup
 		for range 64 {
 			callers.Go(func() {
-				for taken.Add(1) <= 1000 {
+				for taken.Add(1) <= pairs.Size[int64](1000, 100) {
 					_, _, err := c.Streams().Create(b.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: randomHex(16)}})
 					must(nil, err)
 				}
@@ -209,7 +211,7 @@ func BenchmarkQuotaProposals(b *testing.B) {
 	}
 	for b.Loop() {
 		var with, without []float64
-		for range 5 {
+		for range pairs.Size(5, 1) {
 			with = append(with, proposals(catalog.Quota{Streams: 1_000_000}))
 			without = append(without, proposals(catalog.Quota{}))
 		}

@@ -78,7 +78,7 @@ var roomy = []string{"--wal-budget", fmt.Sprint(1 << 30)}
 // quorum-append: records of 1 KiB from four producers to three brokers, acknowledged by a
 // quorum, against a third of what a single one takes: three copies share disk and cores.
 func BenchmarkQuorumAppend(b *testing.B) {
-	const total = 128 << 20
+	total := pairs.Size(128<<20, 1<<20)
 	quorum, single := dial(b, startCluster(b, 3, roomy...).all), dial(b, startCluster(b, 1, roomy...).all)
 	for range 3 {
 		load(b, quorum, total)
@@ -93,10 +93,11 @@ func BenchmarkQuorumAppend(b *testing.B) {
 // three brokers has it, at half of the highest rate, against that of a write and sync
 // beside it. The two sides do not take turns, because the syncs must meet the load that the appends put on the disk.
 func BenchmarkQuorumTail(b *testing.B) {
-	const size, lasts, beat = 1 << 10, 10 * time.Second, time.Millisecond
+	const size, beat = 1 << 10, time.Millisecond
+	lasts, total := pairs.Size(10*time.Second, 200*time.Millisecond), pairs.Size(1<<30, 1<<20)
 	c := dial(b, startCluster(b, 3, "--wal-budget", fmt.Sprint(4<<30)).all) // more than a round needs: nothing is archived
-	load(b, c, 1<<30)
-	highest := load(b, c, 1<<30)                            // long enough for what the disk can go on with
+	load(b, c, total)
+	highest := load(b, c, total)                            // long enough for what the disk can go on with
 	perBeat := max(1, int(highest/2*beat.Seconds()/size/4)) // of each producer
 	value := make([]byte, size)
 	streams := []string{"bench/a", "bench/b", "bench/c", "bench/d"}

@@ -24,7 +24,7 @@ func BenchmarkFailover(b *testing.B) {
 	for b.Loop() {
 		ratios := make([]float64, pairs.Count(6))
 		for i := range ratios {
-			for kill := range 3 {
+			for kill := range pairs.Size(3, 1) {
 				gap := c.loseLeader(client, fmt.Sprint("bench/", i, "-", kill))
 				b.Logf("no appends for %v, of %v", gap, most)
 				ratios[i] = max(ratios[i], gap.Seconds()/most.Seconds())

@@ -32,17 +32,18 @@ const feedBacklog = 10_000
 // Two clusters of three brokers run side by side. A turn ends only when the feed has all of its records, and no client
 // reads the feed meanwhile. At the end the feed must have each record once, in the order of its source.
 func BenchmarkFeed(b *testing.B) {
+	sources := pairs.Size(*feedSources, 20)
 	for b.Loop() {
 		fed, plain := startFeedPair(b)
-		with, without := newFeedLoad(fed, *feedSources, scaleStream), newFeedLoad(plain, *feedSources, scaleStream)
+		with, without := newFeedLoad(fed, sources, scaleStream), newFeedLoad(plain, sources, scaleStream)
 		with.copied = true
-		alternate(with, without, *feedTurn)
+		alternate(with, without, pairs.Size(*feedTurn, 100*time.Millisecond))
 		plain.must(plain.client.Close())
 		plain.Kill()
 		if *feedProfiles != "" {
 			with.saveProfiles()
 		}
-		fed.verifyFeed(*feedSources, with.sent)
+		fed.verifyFeed(sources, with.sent)
 	}
 }
 

@@ -3,7 +3,12 @@ package bench
 import (
 	"fmt"
 	"time"
+
+	"github.com/varve-io/varve/infra/bench/pairs"
 )
+
+// catalogQuiet returns how long the catalog must stay unchanged to count as at rest.
+func catalogQuiet() time.Duration { return pairs.Size(70*time.Second, time.Second) }
 
 // awaitHibernation waits until only the feed's shards may be awake. A scrape costs the broker time for each that is.
 func (r *millionRun) awaitHibernation() {
@@ -37,9 +42,9 @@ func (r *millionRun) awaitPacking(quiet time.Duration) {
 
 // rest waits until the rows are packed and their history is dropped, and reports what the catalog costs then.
 func (r *millionRun) rest() {
-	r.awaitPacking(70 * time.Second)
+	r.awaitPacking(catalogQuiet())
 	r.awaitSteadyCatalog()
-	anonymous := r.peakAnonymous(func() { time.Sleep(5 * time.Second) })
+	anonymous := r.peakAnonymous(func() { time.Sleep(pairs.Size(5*time.Second, 0)) })
 	used := r.scrape(r.Brokers[0])["varve_catalog_used_bytes"]
 	r.b.Logf("at rest: %d MiB of anonymous memory, catalog %.0f MiB", anonymous>>20, used/(1<<20))
 	r.b.ReportMetric(float64(anonymous>>20), "memory")
@@ -60,7 +65,7 @@ func (r *millionRun) awaitSteadyCatalog() {
 		if now := r.scrape(r.Brokers[0])["varve_catalog_used_bytes"]; now < size*0.95 || now > size*1.1+(64<<10) {
 			size, since = now, time.Now()
 		}
-		if time.Since(since) < 70*time.Second {
+		if time.Since(since) < catalogQuiet() {
 			return fmt.Errorf("the size of the catalog still changes: %.0f bytes", size)
 		}
 		return nil

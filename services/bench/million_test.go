@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/procfs"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/store"
 	"github.com/varve-io/varve/infra/store/minio"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
@@ -36,6 +37,12 @@ var (
 )
 
 const progressFile = "progress.json"
+
+// tinyHibernation is the value of --hibernate-after in the tiny form of a benchmark.
+const tinyHibernation = "5s"
+
+// millionSize returns the number of streams in BenchmarkMillion and BenchmarkCatalogStart.
+func millionSize() int { return pairs.Size(*millionStreams, 100) }
 
 // millionRun is a cluster in the life of many streams.
 type millionRun struct {
@@ -63,7 +70,7 @@ type millionRun struct {
 // time, the memory, the size of the catalog and the requests to the bucket.
 func BenchmarkMillion(b *testing.B) {
 	for b.Loop() {
-		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()), *millionBrokers)
+		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()), pairs.Size(*millionBrokers, 1))
 		r.phase("set up", func() {
 			r.createFeed()
 			r.command("quota", "set", "users", "--streams", fmt.Sprint(2*r.streams), "--stored-bytes", "1TiB")
@@ -118,7 +125,7 @@ func millionBucket(b *testing.B, dir string) *store.Server {
 // newMillion returns the stopped cluster in a directory, which an earlier run may have left.
 func newMillion(b *testing.B, dir string, brokers int) *millionRun {
 	return newMillionWith(b, launcher.Binary(b), dir, brokers, millionBucket(b, dir),
-		"--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=15m", "--catalog-wait=10m")
+		"--auto-create", "--memory-limit=2GiB", "--hibernate-after="+pairs.Size("2m", tinyHibernation), "--snapshot-every=15m", "--catalog-wait=10m")
 }
 
 // newMillionWith uses a directory as the bucket if s3 is nil.
@@ -131,8 +138,8 @@ func newMillionWith(b *testing.B, binary, dir string, brokers int, s3 *store.Ser
 		setting.Env = s3.Env()
 		bucketFlags = []string{"--objects", setting.Objects}
 	}
-	r := &millionRun{scaleRun: newScale(b, setting, *millionStreams), dir: dir}
-	r.ttl, r.patience = 30*24*time.Hour, 6*time.Hour
+	r := &millionRun{scaleRun: newScale(b, setting, millionSize()), dir: dir}
+	r.ttl, r.patience = 30*24*time.Hour, pairs.Size(6*time.Hour, 15*time.Minute)
 	r.progress.Seconds = map[string]float64{}
 	for _, broker := range r.Brokers {
 		r.progress.Addresses, r.progress.Args = append(r.progress.Addresses, broker.Options.Address), append(r.progress.Args, broker.Options.Args)
@@ -176,7 +183,7 @@ func (r *millionRun) phase(name string, work func()) {
 
 // use measures a cluster whose streams hibernate.
 func (r *millionRun) use() {
-	r.phase("idle", func() { time.Sleep(10 * time.Second) })
+	r.phase("idle", func() { time.Sleep(pairs.Size(10*time.Second, 0)) })
 	r.phase("read 1,000", r.readSample)
 	r.phase("list", r.list)
 	r.phase("console", r.console)
@@ -352,6 +359,7 @@ func (r *millionRun) console() {
 }
 
 // expire confirms the clocks, which are beyond every TTL, and waits until no stream is left.
+// That takes five minutes at any size, because no TTL ends so soon after a start.
 func (r *millionRun) expire() {
 	r.command("clock", "confirm")
 	client := dial(r.b, r.Servers)

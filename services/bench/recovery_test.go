@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
@@ -32,7 +33,8 @@ func (c *counting) Record(wal.ShardNumber, wal.Record) error {
 // and that ends in the middle of a file, from Open's call to the last entry that it replays,
 // against reading the same files; both from the page cache.
 func BenchmarkRecovery(b *testing.B) {
-	const size, total = 64 << 10, 1<<30 + 32<<20
+	const size = 64 << 10
+	total := pairs.Size(1<<30+32<<20, 4<<20)
 	counter := &counting{total: total / size}
 	o := wal.Options{FS: vfs.OS(), Dir: b.TempDir(), Cluster: meta.ClusterID{1}, Broker: "bench", Budget: 2 << 30, Replay: counter}
 	log, err := wal.Open(b.Context(), o)
@@ -55,7 +57,7 @@ func BenchmarkRecovery(b *testing.B) {
 			if counter.entries != total/size {
 				b.Fatalf("%d entries came back, of %d", counter.entries, total/size)
 			}
-			return total / counter.done.Sub(start).Seconds()
+			return float64(total) / counter.done.Sub(start).Seconds()
 		}, func() float64 {
 			bytes := int64(0)
 			start := time.Now()

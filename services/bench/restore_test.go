@@ -38,7 +38,7 @@ func walk(list []entry.Entry) func(context.Context) iter.Seq2[entry.Entry, error
 // waits for deletes of the old cluster; against a client of another make that lists and gets
 // the same objects, 32 at a time.
 func BenchmarkRestore(b *testing.B) {
-	const streams, segments = 10_000, 16 << 10
+	streams, segments := pairs.Size(10_000, 10), pairs.Size(16<<10, 16)
 	o := newObjects(b)
 	l := newLeft(b, o)
 	l.short(streams)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/testkit/loopback"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
@@ -68,7 +69,7 @@ func guardedServer(b *testing.B, useTLS, useTokens bool) *sdk.Client {
 // compareWithPlaintext reports the throughput of four producers with records of 1 KiB, against
 // that of a server without TLS and tokens.
 func compareWithPlaintext(b *testing.B, subject *sdk.Client) {
-	const total = 256 << 20
+	total := pairs.Size(256<<20, 1<<20)
 	baseline := guardedServer(b, false, false)
 	for range 5 { // Both logs reuse their files from then on.
 		load(b, subject, total)

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/common/model"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/testkit/loopback"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
@@ -101,7 +102,7 @@ func produce(b *testing.B, c *sdk.Client, stream string, records, size int, o sd
 // one-append: the median time of one append of 1 KiB whose answer is waited for,
 // against that of a call that does nothing, and one sync after it.
 func BenchmarkOneAppend(b *testing.B) {
-	const times = 2000
+	times := pairs.Size(2000, 10)
 	p := startServer(b, b.TempDir(), nil)
 	producer := p.client(b).Producer("bench/one")
 	protocols := new(http.Protocols)

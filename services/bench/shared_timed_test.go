@@ -83,7 +83,8 @@ func (w writers) run(b *testing.B, period time.Duration, least int64, took func(
 // shared-ack-p99: the 99th percentile of appends to 100 streams with `--ack archive`, against one PUT plus the
 // interval of 100 ms. The turns together include a compaction, which 512 waiting packs start.
 func BenchmarkSharedArchiveAck(b *testing.B) {
-	const streams, turn, interval = 100, 12 * time.Second, 100 * time.Millisecond
+	const streams, interval = 100, 100 * time.Millisecond
+	turn := pairs.Size(12*time.Second, interval)
 	for b.Loop() {
 		o, p := startDefault(b)
 		w := newWriters(b, p.client(b), streams, sdk.ProducerOptions{Ack: sdk.AckArchive})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/meta/entry"
@@ -36,7 +37,7 @@ func newWAL(b *testing.B) *walRig {
 	r.log = log
 	b.Cleanup(log.Kill)
 	a := r.appenders(16, 4, 64<<10)
-	a.run(1 << 30 / (64 << 10))
+	a.run(pairs.Size(1<<30, 4<<20) / (64 << 10))
 	r.recycle(a)
 	return r
 }
@@ -185,8 +186,8 @@ func (r *walRig) batchesOfShards() *appenders { return r.appenders(16, 3, 64<<10
 // wal-bytes: 64 KiB batches of 16 shards against a bare loop that writes and syncs the
 // same groups.
 func BenchmarkWALBytes(b *testing.B) {
-	const total = 512 << 20
-	r, f := newWAL(b), newRaw(b, total)
+	total := pairs.Size(512<<20, 4<<20)
+	r, f := newWAL(b), newRaw(b, int64(total))
 	a := r.batchesOfShards()
 	for b.Loop() {
 		var groups []int
@@ -194,13 +195,13 @@ func BenchmarkWALBytes(b *testing.B) {
 			took := a.run(total / len(a.payload))
 			groups = append(groups[:0], r.groups...)
 			r.recycle(a)
-			return total / took.Seconds()
+			return float64(total) / took.Seconds()
 		}, func() float64 {
 			start := time.Now()
 			for _, n := range groups {
 				f.sync(n)
 			}
-			return total / time.Since(start).Seconds()
+			return float64(total) / time.Since(start).Seconds()
 		})
 	}
 }

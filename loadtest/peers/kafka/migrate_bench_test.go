@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/testkit/server"
 )
 
@@ -62,7 +63,7 @@ func BenchmarkMigration(b *testing.B) {
 	kafka := newApacheKafka(b)
 	m := newMigration(b, kafka, startCluster(b, 1, nil))
 	m.old.create("events", 12)
-	total := m.old.fill("events", 0, 12, 128<<20)
+	total := m.old.fill("events", 0, 12, pairs.Size(128<<20, 1<<20))
 	for b.Loop() {
 		own := timed(func() {
 			output(b, m.command("copy", "--once"))
@@ -133,12 +134,13 @@ func startMirrorMaker(t testing.TB, from, to string) *server.Process {
 // so that all workers hold full segments.
 func BenchmarkMigrationMemory(b *testing.B) {
 	m := newMigration(b, newApacheKafka(b, "log.index.size.max.bytes=1048576"), startCluster(b, 1, nil))
-	for i := range 4 {
+	partitions := pairs.Size[int32](250, 16)
+	for i := range pairs.Size(4, 1) {
 		topic := fmt.Sprint("wide-", i)
-		m.old.create(topic, 250)
-		m.old.fill(topic, 0, 250, 128<<10)
+		m.old.create(topic, partitions)
+		m.old.fill(topic, 0, partitions, 128<<10)
 	}
-	m.old.fill("wide-0", 0, 16, 64<<20)
+	m.old.fill("wide-0", 0, 16, pairs.Size(64<<20, 64<<10))
 	for b.Loop() {
 		command := m.command("copy", "--once")
 		b.Logf("%s", output(b, command))
@@ -150,17 +152,18 @@ func BenchmarkMigrationMemory(b *testing.B) {
 // 64 KiB more in each partition that are not copied yet.
 func BenchmarkMigrationPause(b *testing.B) {
 	m := newMigration(b, newApacheKafka(b, "log.index.size.max.bytes=1048576"), startCluster(b, 1, nil))
+	partitions, history := pairs.Size[int32](100, 2), pairs.Size(2<<20, 16<<10)
 	pause := func(topic string, bytesEach int) float64 {
-		m.old.create(topic, 100)
-		m.old.fill(topic, 0, 100, bytesEach)
+		m.old.create(topic, partitions)
+		m.old.fill(topic, 0, partitions, bytesEach)
 		output(b, m.command("copy", "--once", "--topics", topic))
-		total := m.old.records(topic) + m.old.fill(topic, 0, 100, 64<<10)
+		total := m.old.records(topic) + m.old.fill(topic, 0, partitions, 64<<10)
 		seconds := timed(func() { output(b, m.command("promote", topic)) })
 		eventually(b, func() error { return equal("records in "+topic, m.new.records(topic), total) })
 		return seconds
 	}
 	for b.Loop() {
-		short, long := pause("short", 2<<20), pause("long", 20<<20)
+		short, long := pause("short", history), pause("long", 10*history)
 		b.Logf("the promotions took %.2f s and %.2f s, of which 3 s are the wait for a still source", short, long)
 		b.ReportMetric(long/short, "figure")
 	}

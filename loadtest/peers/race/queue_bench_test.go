@@ -56,7 +56,8 @@ func BenchmarkQueue(b *testing.B) {
 
 // rate fills the queue, and then measures how fast the workers empty it.
 func (q workQueue) rate(b *testing.B) float64 {
-	for left := *queueJobs; left > 0; left -= queueAppend {
+	jobs := pairs.Size(*queueJobs, 100)
+	for left := jobs; left > 0; left -= queueAppend {
 		mustSucceed(b, q.add(b.Context(), min(left, queueAppend)))
 	}
 	finished := errors.New("all jobs are acknowledged")
@@ -73,7 +74,7 @@ func (q workQueue) rate(b *testing.B) float64 {
 			return q.work(ctx, func(err error) {
 				if err != nil {
 					stop(err)
-				} else if acks.Add(1) == int64(*queueJobs) {
+				} else if acks.Add(1) == int64(jobs) {
 					stop(finished)
 				}
 			})
@@ -84,7 +85,7 @@ func (q workQueue) rate(b *testing.B) float64 {
 	if mustSucceed(b, workers.Wait()); context.Cause(ctx) != finished {
 		b.Fatalf("after %d acks: %v", acks.Load(), context.Cause(ctx))
 	}
-	return float64(*queueJobs) / took.Seconds()
+	return float64(jobs) / took.Seconds()
 }
 
 func mustSucceed(b *testing.B, err error) {

@@ -33,7 +33,8 @@ type keyCall func(ctx context.Context, key string) error
 // callers that share one client, on a table of one shard and on a NATS KV bucket with
 // sync_interval "always". Each has three nodes.
 func BenchmarkTable(b *testing.B) {
-	keys := make([]string, tableKeys)
+	keys := make([]string, pairs.Size(tableKeys, 100))
+	turn := pairs.Size(*tableTurn, 100*time.Millisecond)
 	for i := range keys {
 		keys[i] = fmt.Sprintf("key-%012d", i)
 	}
@@ -44,7 +45,7 @@ func BenchmarkTable(b *testing.B) {
 		var next atomic.Int64
 		callAll(b, func() (bool, error) {
 			i := next.Add(1) - 1
-			if i >= tableKeys {
+			if i >= int64(len(keys)) {
 				return false, nil
 			}
 			return true, put(b.Context(), keys[i])
@@ -55,7 +56,7 @@ func BenchmarkTable(b *testing.B) {
 		began := time.Now()
 		callAll(b, func() (bool, error) {
 			defer done.Add(1)
-			return time.Since(began) < *tableTurn, call(b.Context(), keys[rand.IntN(tableKeys)])
+			return time.Since(began) < turn, call(b.Context(), keys[rand.IntN(len(keys))])
 		})
 		return float64(done.Load()) / time.Since(began).Seconds()
 	}

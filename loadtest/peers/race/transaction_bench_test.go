@@ -62,8 +62,9 @@ func produceBulk(b *testing.B, brokers franz.Brokers, topic string, commitEvery 
 	}
 	client, value := newProducer(b, brokers, topic, options...), make([]byte, 1024)
 	defer client.Close()
+	records := pairs.Size(bulkRecords, 1000)
 	began := time.Now()
-	for left := bulkRecords; left > 0; {
+	for left := records; left > 0; {
 		if commitEvery > 0 {
 			mustSucceed(b, client.BeginTransaction())
 		}
@@ -76,7 +77,7 @@ func produceBulk(b *testing.B, brokers franz.Brokers, topic string, commitEvery 
 			mustSucceed(b, client.EndTransaction(b.Context(), kgo.TryCommit))
 		}
 	}
-	return bulkRecords / time.Since(began).Seconds()
+	return float64(records) / time.Since(began).Seconds()
 }
 
 func bulkRate(b *testing.B, brokers franz.Brokers, commitEvery time.Duration) func() float64 {

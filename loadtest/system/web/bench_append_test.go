@@ -28,9 +28,10 @@ const (
 	appendConnections = 64
 
 	// The servers take turns, so that whatever else the machine does affects all of them.
-	turns    = 10
-	turnTime = time.Second
+	turns = 10
 )
+
+func turnTime() time.Duration { return pairs.Size(time.Second, 100*time.Millisecond) }
 
 // BenchmarkHTTPAppend measures the row http-append: the rate of appends, against a bare handler.
 // Varve syncs each append before it answers, so the ratio depends on the disk as well as on the processors.
@@ -75,10 +76,10 @@ func (l *appendLoad) run(b *testing.B) float64 {
 	}
 	var sent atomic.Int64
 	var group errgroup.Group
-	began := time.Now()
+	began, turn := time.Now(), turnTime()
 	for _, w := range writers {
 		group.Go(func() error {
-			for record := make([]byte, recordSize); time.Since(began) < turnTime; {
+			for record := make([]byte, recordSize); time.Since(began) < turn; {
 				stream := int(sent.Add(1) % appendStreams)
 				randomize(record)
 				if err := w.append(stream, record); err != nil {

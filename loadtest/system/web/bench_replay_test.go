@@ -33,7 +33,7 @@ const (
 // The figure is the rate with 40 ms a request and 80 MB/s a connection, against the rate without these limits.
 func BenchmarkReplay(b *testing.B) {
 	r := startReplay(b)
-	records := *replayMiB << 20 / replayRecordSize
+	records := pairs.Size(*replayMiB, 8) << 20 / replayRecordSize
 	r.fill(b, records)
 	rate := func(name string, trouble front.Trouble) func() float64 {
 		return func() float64 { return float64(records) / r.cold(b, name, trouble, records) }

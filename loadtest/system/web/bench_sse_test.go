@@ -24,7 +24,7 @@ func BenchmarkHTTPDelivery(b *testing.B) { compareDelivery(b, startReference(b, 
 // compareDelivery reports the ratios of the p99 in Varve's turn to that in another server's. All readers wait for
 // the same append, and a turn has few appends, so its p99 is about the time of the slowest one.
 func compareDelivery(b *testing.B, other contender) {
-	const readers = 1000
+	readers := pairs.Size(1000, 10)
 	p99Of := func(c contender) func() float64 {
 		c.createStreams(b, 1)
 		a := newAudience(b, c, 1, readers)
@@ -159,7 +159,7 @@ func (a *audience) run(b *testing.B) (delays []time.Duration) {
 	const pause = 10 * time.Millisecond // The server can finish its work on the previous record.
 	w := dialWriter(b, a.server)
 	defer w.close()
-	for began := time.Now(); time.Since(began) < turnTime; time.Sleep(pause) {
+	for began := time.Now(); time.Since(began) < turnTime(); time.Sleep(pause) {
 		delays = append(delays, a.deliver(b, w, 0)...)
 	}
 	return delays
