@@ -108,7 +108,7 @@ invariants:     # List the invariants and run the tests that cover them (deps).
 bench:          # Run the benchmarks and compare each result with its target (deps).
 	@go run ./infra/bench
 
-compare:        # Compare Varve with Apache Kafka and NATS JetStream. Installs strace, Java and Maven. Pass flags in ARGS.
+compare:        # Compare Varve with Apache Kafka, NATS JetStream, Ursula and Electric. Installs strace, Java and Maven, and needs cargo. Pass flags in ARGS.
 	@go run ./infra/ci/deps strace jdk maven
 	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race $(ARGS)
 

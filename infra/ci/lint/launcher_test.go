@@ -23,6 +23,7 @@ var launchRules = []launchRule{{
 	allowed: map[string]string{
 		"loadtest/cluster":                             "the launcher",
 		"sdk/server_test.go":                           "applications would download the launcher's dependencies",
+		"loadtest/peers/internal/ursula":               "the command line of Ursula",
 		"infra/store/minio":                            "the command line of MinIO",
 		"infra/testkit/server/process.go":              "an example in a comment",
 		"infra/deploy/chart_test.go":                   "MinIO in a container",

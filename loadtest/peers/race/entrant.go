@@ -30,6 +30,9 @@ var (
 	bareDisk     = entrant{system: "bare-disk"} // no system: see diskRate
 	natsAlways   = entrant{system: "nats", fsync: true, publishing: nats.Async}
 	natsDefault  = entrant{system: "nats", publishing: nats.Async}
+
+	ursulaAlways   = entrant{system: "ursula", fsync: true}
+	electricAlways = entrant{system: "electric", fsync: true}
 )
 
 func (e entrant) String() string {

@@ -36,10 +36,10 @@ func parse(args []string) (o options, err error) {
 	f.DurationVar(&o.duration, "duration", 10*time.Second, "measured in each run, after a warm-up of a fifth of it")
 	f.DurationVar(&o.sustain, "sustain", 10*time.Minute, "length of the one run of ordinary-sustained on each system")
 	f.DurationVar(&o.warmup, "jvm-warmup", 4*time.Minute, "load on Kafka's JVMs before their first run")
-	f.Float64Var(&o.scale, "scale", 1, "part of the 10,000 streams, of the 5,000 partitions, of the 1.5 million events and of the bytes of a catch-up that is used")
+	f.Float64Var(&o.scale, "scale", 1, "part of the 10,000 streams, of the streams over HTTP, of the 5,000 partitions, of the 1.5 million events and of the bytes of a catch-up that is used")
 	f.Float64Var(&o.rate, "rate", 0, "records a second in the paced rows (default half of the slower system's highest)")
 	f.StringVar(&o.varve, "varve", "", "a varve `binary` (default built from the tree)")
-	f.StringVar(&o.store, "store", "dir", "Varve's object store: dir or minio")
+	f.StringVar(&o.store, "store", "dir", "Varve's object store, except on three nodes over HTTP: dir or minio")
 	f.StringVar(&o.dir, "dir", ".stack/race", "for reports, and for the servers' data while they run")
 	f.StringVar(&o.tmpfs, "tmpfs", "/dev/shm", "`directory` in memory for Varve's bucket in the rows against Kafka")
 	_ = f.Parse(args) // it exits on an error

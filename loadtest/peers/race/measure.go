@@ -40,6 +40,9 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	if e.trial.isOrdinary() {
 		return r.measureOrdinary(ctx, e, round, w)
 	}
+	if e.trial == httpStreams {
+		return r.measureHTTP(ctx, e, w)
+	}
 	if e.entrant == bareDisk {
 		return r.diskRate(ctx, w)
 	}

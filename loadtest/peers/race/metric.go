@@ -29,19 +29,35 @@ const (
 	recordCPU  metric = "cpu-record" // seconds of all servers for each record
 	diskWrites metric = "written"    // bytes written to the disk for each byte of a key or value, for one replica
 	syncRate   metric = "syncs"      // syncs of the log a second, of one broker
+	replayCPU  metric = "cpu-replay" // seconds of all servers for each record that is read again
+
+	// These are the metrics of httpStreams. A number in a name is that of the streams, each with one writer.
+	fewRate      metric = "rate-100"      // records a second
+	fewP99       metric = "p99-100"       // seconds
+	fewMemory    metric = "memory-100"    // resident bytes, of all nodes together
+	manyRate     metric = "rate-2000"     // records a second
+	manyP99      metric = "p99-2000"      // seconds
+	manyMemory   metric = "memory-2000"   // resident bytes, of all nodes together
+	createCPU    metric = "cpu-create"    // seconds of all nodes for a creation with its first append
+	firstRead    metric = "first-read"    // bytes a second
+	repeatedRead metric = "repeated-read" // bytes a second
 )
 
-func (m metric) moreIsBetter() bool { return m == appendRate || m == readRate }
+func (m metric) moreIsBetter() bool {
+	return slices.Contains([]metric{appendRate, readRate, fewRate, manyRate, firstRead, repeatedRead}, m)
+}
 
 func (m metric) spell(v float64) string {
 	switch m {
-	case appendRate, readRate:
+	case appendRate, readRate, fewRate, manyRate:
 		return humanize.SIWithDigits(v, 2, "/s")
-	case memory, anonymous:
+	case firstRead, repeatedRead:
+		return fmt.Sprintf("%.0f MB/s", v/1e6)
+	case memory, anonymous, fewMemory, manyMemory:
 		return fmt.Sprintf("%.1f MiB", v/(1<<20))
 	case processor:
 		return fmt.Sprintf("%.2f s/GiB", v)
-	case recordCPU:
+	case recordCPU, replayCPU, createCPU:
 		return fmt.Sprintf("%.2f µs", v*1e6)
 	case diskWrites:
 		return fmt.Sprintf("%.2f B/B", v)

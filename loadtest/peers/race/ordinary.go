@@ -22,6 +22,8 @@ const (
 	// A replay reads a short topic several times, so that it lasts long enough to be measured.
 	replayRecords    = 3_000_000
 	mostReplayPasses = 10
+	// smallReplayPasses read 600,000 records of ordinarySmall.
+	smallReplayPasses = 24
 )
 
 // ordinaryRun is one topic on a running system, and the ordinary trials that can use it.
@@ -58,7 +60,7 @@ func (o *ordinaryRun) measure(ctx context.Context, t trial) (f figures, err erro
 	}
 	switch t {
 	case ordinarySmall:
-		f, err = o.singleRecords(ctx, smallRate, o.duration/2, 2*o.duration)
+		f, err = o.small(ctx)
 	case ordinarySustained:
 		f, err = o.singleRecords(ctx, sustainedRate, 0, o.sustain)
 	case ordinaryEvents:
@@ -76,6 +78,21 @@ func (o *ordinaryRun) measure(ctx context.Context, t trial) (f figures, err erro
 	}
 	records, _ := o.topic.Acknowledged()
 	o.say("%d acknowledged and verified", records)
+	return f, nil
+}
+
+// small sends single records, and then replays them. Unlike those of ordinaryReplay, they are few enough to fit into a cache.
+func (o *ordinaryRun) small(ctx context.Context) (figures, error) {
+	f, err := o.singleRecords(ctx, smallRate, o.duration/2, 2*o.duration)
+	if err != nil {
+		return nil, err
+	}
+	replayed, err := o.read(ctx, smallReplayPasses)
+	if err != nil {
+		return nil, fmt.Errorf("replay: %w", err)
+	}
+	f[readRate] = replayed[readRate]
+	f[replayCPU] = replayed[recordCPU]
 	return f, nil
 }
 

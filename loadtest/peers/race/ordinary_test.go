@@ -22,7 +22,7 @@ func TestOrdinaryRunsTakeTurns(t *testing.T) {
 		var order []string
 		table := pretend(t.Context(), t, func(_ *race, e entry, _ int) (figures, error) {
 			order = append(order, strings.TrimPrefix(string(e.trial), "ordinary-")+":"+e.system)
-			return figures{recordCPU: 1, readP99: 1, readRate: 1, appendRate: 1, diskWrites: 1, syncRate: 1}, nil
+			return figures{recordCPU: 1, replayCPU: 1, readP99: 1, readRate: 1, appendRate: 1, diskWrites: 1, syncRate: 1}, nil
 		}, append(strings.Fields(flags), "-rounds=2")...)
 		if !slices.Equal(order, strings.Fields(want)) {
 			t.Errorf("%s: ran %v, want %s", flags, order, want)

@@ -18,8 +18,10 @@ func (o *ordinaryRun) brokers() []driver.Process {
 	return o.system.Processes()[:len(brokersOf(o.system))]
 }
 
-func (o *ordinaryRun) timed(step func() error) (timing, error) {
-	before, err := cpuOf(o.brokers())
+func (o *ordinaryRun) timed(step func() error) (timing, error) { return timeStep(o.brokers(), step) }
+
+func timeStep(brokers []driver.Process, step func() error) (timing, error) {
+	before, err := cpuOf(brokers)
 	if err != nil {
 		return timing{}, err
 	}
@@ -28,7 +30,7 @@ func (o *ordinaryRun) timed(step func() error) (timing, error) {
 		return timing{}, err
 	}
 	seconds := time.Since(began).Seconds()
-	after, err := cpuOf(o.brokers())
+	after, err := cpuOf(brokers)
 	return timing{seconds: seconds, cpu: after - before}, err
 }
 

@@ -146,7 +146,7 @@ func TestAnInterruptedRaceIsShort(t *testing.T) {
 		}
 		return figures{appendRate: 1}, nil
 	})
-	if strings.Count(got, " short") != len(ordinaryRows())+len(kafkaRows())+len(natsRows()) {
+	if strings.Count(got, " short") != len(httpRows())+len(ordinaryRows())+len(kafkaRows())+len(natsRows()) {
 		t.Errorf("not every row is short: %s", got)
 	}
 }

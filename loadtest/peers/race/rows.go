@@ -21,6 +21,8 @@ type row struct {
 func ordinaryRows() []row {
 	return []row{
 		{ordinarySmall, recordCPU, 3, kafkaDefault, 0.7},
+		{ordinarySmall, readRate, 3, kafkaDefault, 1},
+		{ordinarySmall, replayCPU, 3, kafkaDefault, 0.8},
 		{ordinarySustained, readP99, 3, kafkaDefault, 0.7},
 		{ordinaryReplay, readRate, 3, kafkaDefault, 1},
 		{ordinaryReplay, recordCPU, 3, kafkaDefault, 1.2},
@@ -31,6 +33,31 @@ func ordinaryRows() []row {
 		{ordinarySustained, diskWrites, 3, kafkaDefault, 0},
 		{ordinarySmall, syncRate, 3, varveKafka, 0},
 		{ordinarySustained, syncRate, 3, varveKafka, 0},
+	}
+}
+
+// httpRows are the rows against the other servers of the Durable Streams protocol.
+func httpRows() []row {
+	return []row{
+		{httpStreams, fewRate, 3, ursulaAlways, 3},
+		{httpStreams, fewP99, 3, ursulaAlways, 0},
+		{httpStreams, fewMemory, 3, ursulaAlways, 0},
+		{httpStreams, manyRate, 3, ursulaAlways, 2.5},
+		{httpStreams, manyP99, 3, ursulaAlways, 0.5},
+		{httpStreams, manyMemory, 3, ursulaAlways, 0.7},
+		{httpStreams, createCPU, 3, ursulaAlways, 0.7},
+		{httpStreams, firstRead, 3, ursulaAlways, 0},
+		{httpStreams, repeatedRead, 3, ursulaAlways, 1},
+
+		{httpStreams, fewRate, 1, electricAlways, 1},
+		{httpStreams, fewP99, 1, electricAlways, 0},
+		{httpStreams, fewMemory, 1, electricAlways, 0},
+		{httpStreams, manyRate, 1, electricAlways, 0},
+		{httpStreams, manyP99, 1, electricAlways, 0},
+		{httpStreams, manyMemory, 1, electricAlways, 6},
+		{httpStreams, createCPU, 1, electricAlways, 0},
+		{httpStreams, firstRead, 1, electricAlways, 0},
+		{httpStreams, repeatedRead, 1, electricAlways, 0.6},
 	}
 }
 
@@ -96,7 +123,7 @@ func natsRows() []row {
 
 // chosen are the rows that the flags ask for, each name once.
 func chosen(o options) (rows []row) {
-	all := slices.Concat(ordinaryRows(), kafkaRows(), natsRows())
+	all := slices.Concat(httpRows(), ordinaryRows(), kafkaRows(), natsRows())
 	for _, r := range all {
 		matches := o.only.MatchString(r.name())
 		if o.alone {

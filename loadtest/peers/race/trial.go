@@ -36,6 +36,9 @@ const (
 	ordinaryReplay    trial = "ordinary-replay" // It reads the records of ordinarySustained.
 	ordinaryEvents    trial = "ordinary-events"
 	ordinaryCatchUp   trial = "ordinary-catch-up"
+
+	// This trial compares with other servers of the Durable Streams protocol. One run has all loads of package durable.
+	httpStreams trial = "http"
 )
 
 const (
@@ -80,7 +83,7 @@ func (t trial) ours() entrant {
 }
 
 // workload is the trial on so many nodes; rate, in records a second, is for the paced ones.
-// An ordinary trial uses only the description of the cluster.
+// An ordinary trial and httpStreams use only the description of the cluster.
 func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 	w := workload.Workload{
 		Name: string(t), Warmup: o.duration / 5, Duration: o.duration, Timeout: 2 * time.Minute,
@@ -115,6 +118,10 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		load.Records = max(producers, uint64(o.scale*300_000))
 		load.Preload = 1 << 20 // Varve makes a partition's replicas at its first append, and Kafka with the topic.
 		load.Streams, load.Shards, load.Producers, load.Keys.Count = max(1, int(o.scale*100)), 50, 1, keyCount
+	case httpStreams:
+		if nodes > 1 {
+			w.Cluster.Store = "minio" // Ursula archives to MinIO too.
+		}
 	case manyStreams:
 		w.Warmup += time.Duration(o.scale * float64(8*time.Second)) // the first record of each stream is slow
 		load.Streams, load.Producers, load.InFlight = max(1, int(o.scale*10_000)), 1, 1

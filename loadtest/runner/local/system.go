@@ -22,8 +22,8 @@ import (
 	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
-// namespace holds the streams of every protocol.
-const namespace = "bench"
+// Namespace holds the streams of every protocol.
+const Namespace = "bench"
 
 // Options say what runs, and where.
 type Options struct {
@@ -66,7 +66,7 @@ func Start(ctx context.Context, o Options, w workload.Workload) (*System, error)
 		s.setting.Flags = append(s.setting.Flags, "--"+name+"="+w.Cluster.Flags[name])
 	}
 	if o.Kafka {
-		s.setting.KafkaNamespace = namespace
+		s.setting.KafkaNamespace = Namespace
 	}
 	if o.BucketDir != "" {
 		if s.bucket, err = os.MkdirTemp(o.BucketDir, "varve-bucket-"); err != nil {
@@ -101,7 +101,7 @@ func (s *System) start(ctx context.Context, o Options, w *workload.Workload) (er
 	}
 	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
-	s.Target, err = varve.OpenTLS(ctx, s.Cluster.Servers, namespace, s.TLS)
+	s.Target, err = varve.OpenTLS(ctx, s.Cluster.Servers, Namespace, s.TLS)
 	return err
 }
 
