@@ -22,8 +22,6 @@ const (
 	// A replay reads a short topic several times, so that it lasts long enough to be measured.
 	replayRecords    = 3_000_000
 	mostReplayPasses = 10
-	// smallReplayPasses read 600,000 records of ordinarySmall.
-	smallReplayPasses = 24
 )
 
 // ordinaryRun is one topic on a running system, and the ordinary trials that can use it.
@@ -62,7 +60,7 @@ func (o *ordinaryRun) measure(ctx context.Context, t trial) (f figures, err erro
 	case ordinarySmall:
 		f, err = o.small(ctx)
 	case ordinarySustained:
-		f, err = o.singleRecords(ctx, sustainedRate, 0, o.sustain)
+		f, err = o.sustained(ctx)
 	case ordinaryEvents:
 		f, err = o.events(ctx)
 	case ordinaryCatchUp:
@@ -83,11 +81,20 @@ func (o *ordinaryRun) measure(ctx context.Context, t trial) (f figures, err erro
 
 // small sends single records, and then replays them. Unlike those of ordinaryReplay, they are few enough to fit into a cache.
 func (o *ordinaryRun) small(ctx context.Context) (figures, error) {
-	f, err := o.singleRecords(ctx, smallRate, o.duration/2, 2*o.duration)
+	services, err := ordinary.NewServices(o.topic)
 	if err != nil {
 		return nil, err
 	}
-	replayed, err := o.read(ctx, smallReplayPasses)
+	defer services.Close()
+	f, err := o.singleRecords(ctx, services, smallRate, o.duration/2, 2*o.duration)
+	if err != nil {
+		return nil, err
+	}
+	// Without more records, a replay would mostly measure how a new reader connects.
+	if _, err := services.Run(ctx, sustainedRate, 7*o.duration/10); err != nil {
+		return nil, err
+	}
+	replayed, err := o.read(ctx, mostReplayPasses)
 	if err != nil {
 		return nil, fmt.Errorf("replay: %w", err)
 	}
@@ -96,12 +103,16 @@ func (o *ordinaryRun) small(ctx context.Context) (figures, error) {
 	return f, nil
 }
 
-func (o *ordinaryRun) singleRecords(ctx context.Context, rate int, warmup, duration time.Duration) (figures, error) {
+func (o *ordinaryRun) sustained(ctx context.Context) (figures, error) {
 	services, err := ordinary.NewServices(o.topic)
 	if err != nil {
 		return nil, err
 	}
 	defer services.Close()
+	return o.singleRecords(ctx, services, sustainedRate, 0, o.sustain)
+}
+
+func (o *ordinaryRun) singleRecords(ctx context.Context, services *ordinary.Services, rate int, warmup, duration time.Duration) (figures, error) {
 	if warmup > 0 {
 		if _, err := services.Run(ctx, rate, warmup); err != nil {
 			return nil, fmt.Errorf("warm up: %w", err)
