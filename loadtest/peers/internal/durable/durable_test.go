@@ -17,6 +17,8 @@ type fakeServer struct {
 	streams map[string][][]byte
 	// failFirst makes the first attempt of each append fail after its record is stored.
 	failFirst bool
+	// neverUpToDate leaves open whether more records follow, as a follower may.
+	neverUpToDate bool
 }
 
 func (f *fakeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -38,7 +40,7 @@ func (f *fakeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		first = max(first, 0)
 		next := min(first+1, len(records))
 		w.Header().Set("Stream-Next-Offset", strconv.Itoa(next))
-		w.Header().Set("Stream-Up-To-Date", strconv.FormatBool(next == len(records)))
+		w.Header().Set("Stream-Up-To-Date", strconv.FormatBool(next == len(records) && !f.neverUpToDate))
 		_, _ = w.Write(slices.Concat(records[first:next]...))
 	}
 }
@@ -88,6 +90,7 @@ func TestOnlyTheAcknowledgedRecordsPassTheCheck(t *testing.T) {
 			}
 			defer readers.Close()
 			readers.lagLimit = 0
+			readers.confirmEnd = true
 			err = readers.ReadAll(t.Context())
 			if err == nil {
 				if test.want != "" {
@@ -99,6 +102,17 @@ func TestOnlyTheAcknowledgedRecordsPassTheCheck(t *testing.T) {
 				t.Errorf("error = %v, want %q", err, test.want)
 			}
 		})
+	}
+}
+
+func TestAMeasuredReadStopsAtTheLastRecord(t *testing.T) {
+	readers, err := fill(t, &fakeServer{neverUpToDate: true}).NewReaders(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer readers.Close()
+	if err := readers.ReadAll(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -22,6 +22,9 @@ type Readers struct {
 	want     [][]byte // The acknowledged bytes of each stream.
 	passes   int
 	lagLimit time.Duration
+	// confirmEnd makes a read continue until the server says that no record follows. Measured reads stop at the
+	// last acknowledged record, because a follower of Ursula needs a further request, to its leader, to say that.
+	confirmEnd bool
 }
 
 // NewReaders connects to all nodes and computes the content of the streams, so that no read includes that work.
@@ -45,7 +48,7 @@ func (s *Streams) NewReaders(ctx context.Context) (*Readers, error) {
 	return r, nil
 }
 
-// ReadAll reads each stream once, and returns an error unless it has exactly the acknowledged records.
+// ReadAll reads each stream once, and returns an error unless it gets the acknowledged records.
 // The first pass reads a stream through the node after the one that took its appends, and each later pass through the next.
 func (r *Readers) ReadAll(ctx context.Context) error {
 	r.passes++
@@ -70,7 +73,8 @@ func (r *Readers) read(ctx context.Context, c *client, stream int) error {
 			return errors.New("the records differ from the acknowledged ones")
 		}
 		missing, offset = missing[len(page):], header.Get("Stream-Next-Offset")
-		if len(missing) == 0 && header.Get("Stream-Up-To-Date") == "true" {
+		mayStop := !r.confirmEnd || header.Get("Stream-Up-To-Date") == "true"
+		if len(missing) == 0 && mayStop {
 			return nil
 		}
 		if len(page) > 0 {
@@ -84,12 +88,13 @@ func (r *Readers) read(ctx context.Context, c *client, stream int) error {
 	}
 }
 
-// Verify reads all streams once with new readers.
+// Verify reads all streams once with new readers, and also checks that nothing follows the acknowledged records.
 func (s *Streams) Verify(ctx context.Context) error {
 	readers, err := s.NewReaders(ctx)
 	if err != nil {
 		return err
 	}
 	defer readers.Close()
+	readers.confirmEnd = true
 	return readers.ReadAll(ctx)
 }

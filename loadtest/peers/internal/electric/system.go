@@ -52,5 +52,5 @@ func (s *System) start(ctx context.Context) error {
 	if err := s.Add(nodeName, options, nil); err != nil {
 		return err
 	}
-	return s.Servers.Start(ctx)
+	return s.Start(ctx)
 }

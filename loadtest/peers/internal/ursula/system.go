@@ -73,7 +73,7 @@ func (s *System) start(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.Servers.Start(ctx); err != nil {
+	if err := s.Start(ctx); err != nil {
 		return err
 	}
 	return s.Endpoint.CreateRoot(ctx)
