@@ -48,6 +48,7 @@ type Store struct {
 	ctx    context.Context // ends with Close, or when etcd fails
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup // maintenance and watches
+	direct sync.RWMutex   // read-locked while the member's keys are read without etcd's API
 	full   chan struct{}  // asks for maintenance; holds one
 	remote remoteSpace
 	unseen atomic.Int64 // bytes written since the size in use was last looked at
@@ -281,6 +282,7 @@ func (s *Store) Close() error {
 		defer close(stopped)
 		s.wg.Wait() // After a failure, these may wait for etcd's locks for ever.
 		_ = s.client.Close()
+		s.awaitDirectReads()
 		s.stop()
 	}()
 	if removed {

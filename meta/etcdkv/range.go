@@ -53,7 +53,7 @@ func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision
 	if end != "" {
 		until = []byte(end)
 	}
-	r, err := s.server.KV().Range(ctx, []byte(from), until, mvcc.RangeOptions{Limit: limit + 1, Rev: revision})
+	r, err := s.readDirectly(ctx, []byte(from), until, mvcc.RangeOptions{Limit: limit + 1, Rev: revision})
 	switch {
 	case errors.Is(err, mvcc.ErrCompacted):
 		return nil, rpctypes.ErrCompacted
@@ -64,6 +64,22 @@ func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision
 	}
 	n := min(len(r.KVs), int(max(limit, 1)))
 	return &etcdserverpb.RangeResponse{Header: &etcdserverpb.ResponseHeader{Revision: r.Rev}, Kvs: r.KVs[:n], More: n < len(r.KVs)}, nil
+}
+
+// readDirectly reads the member's keys, unless the store is closing. A read of a member that has stopped would panic.
+func (s *Store) readDirectly(ctx context.Context, from, until []byte, o mvcc.RangeOptions) (*mvcc.RangeResult, error) {
+	s.direct.RLock()
+	defer s.direct.RUnlock()
+	if err := s.checkCall(ctx); err != nil {
+		return nil, err
+	}
+	return s.server.KV().Range(ctx, from, until, o)
+}
+
+// awaitDirectReads waits for the reads that began before the store was closed.
+func (s *Store) awaitDirectReads() {
+	s.direct.Lock()
+	defer s.direct.Unlock()
 }
 
 // catchUp waits until the member has applied everything that was committed before. Most reads do not wait,

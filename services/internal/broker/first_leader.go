@@ -41,6 +41,18 @@ func (p *placer) placeNew(row catalog.ShardRow) (leader catalog.BrokerRow, membe
 	return leader, members, true
 }
 
+// newStream returns the stream of a shard in its first epoch, if possible from the cache. The watch of settings
+// passes over a shard that has none, so the shard gets them first, and then the row is checked for changes.
+func (b *Broker) newStream(ctx context.Context, id meta.ShardID) (Stream, error) {
+	if st := b.streams.Shared(id.Stream, id.Incarnation); st != nil {
+		b.applySettings(st)
+		if !b.streams.MayHaveGrown(st) {
+			return *st, nil
+		}
+	}
+	return b.streams.Load(catalog.Recent(ctx), id.Stream)
+}
+
 // allConnected reports whether each other member is connected under its storage id. The registry may not
 // know yet that a broker has a new disk, and the shard would then begin with a replica that does not count.
 func (p *placer) allConnected(members []meta.Member) bool {

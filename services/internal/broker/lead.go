@@ -224,7 +224,7 @@ func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream S
 		return row, stream, err
 	}
 	if row.Epoch == 1 { // A later epoch has records, which retention removes by these settings.
-		stream, err = s.b.streams.Get(catalog.Recent(ctx), s.id.Stream, s.id.Incarnation)
+		stream, err = s.b.newStream(ctx, s.id)
 		return row, stream, err
 	}
 	stream, err = s.b.streams.Load(ctx, s.id.Stream)

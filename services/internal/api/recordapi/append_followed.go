@@ -20,7 +20,11 @@ func (s Records) appendAtFollowedLeader(ctx context.Context, by api.Caller, r *A
 		return AppendResult{}, false, nil
 	}
 	elsewhere := &meta.NotLeader{Leader: leader, Address: s.broker.Registry().Address(leader)}
-	out, err := s.forwardAppend(ctx, by, r, prepared, elsewhere)
+	pinned := *r
+	if r.Shard == nil { // The shard was chosen for this incarnation, which may have been replaced without this broker's knowledge.
+		pinned.Stream.Incarnation = &prepared.id.Incarnation
+	}
+	out, err := s.forwardAppend(ctx, by, &pinned, prepared, elsewhere)
 	if err == nil {
 		return out, true, nil
 	}

@@ -54,6 +54,9 @@ func (r Reply) Release() { r.buffer.Returned() }
 // Call sends a request and waits for its reply. It sets the header's timeout from ctx, and cancels the call on
 // the other broker if ctx ends. After any error except [ErrDeclined], the call may have run.
 func (l *CallLink) Call(ctx context.Context, h CallHeader, request proto.Message) (Reply, error) {
+	if err := ctx.Err(); err != nil {
+		return Reply{}, err
+	}
 	if deadline, ok := ctx.Deadline(); ok {
 		h.Timeout = max(time.Until(deadline), 1)
 	}

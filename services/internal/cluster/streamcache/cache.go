@@ -53,12 +53,13 @@ type Options struct {
 
 // Cache resolves stream names. It is safe for concurrent use.
 type Cache struct {
-	opts    Options
-	rows    *ttlcache.Cache[meta.StreamName, *Stream]
-	growths [growthSlots]atomic.Uint32 // The calls of Grown.
-	updates [growthSlots]atomic.Uint32 // The changes of namespaces.
-	signals [growthSlots]atomic.Pointer[signal]
-	outage  atomic.Pointer[time.Time] // Until when [Cache.GetHeld] does not ask the catalog.
+	opts        Options
+	rows        *ttlcache.Cache[meta.StreamName, *Stream]
+	growths     [growthSlots]atomic.Uint32 // The calls of Grown.
+	updates     [growthSlots]atomic.Uint32 // The changes of namespaces.
+	nameChanges [growthSlots]atomic.Int64  // The revisions of the last creations or deletes.
+	signals     [growthSlots]atomic.Pointer[signal]
+	outage      atomic.Pointer[time.Time] // Until when [Cache.GetHeld] does not ask the catalog.
 
 	groupRules *ttlcache.Cache[string, groupRule] // By namespace.
 }
@@ -213,6 +214,9 @@ func (c *Cache) putCreated(ctx context.Context, row catalog.StreamRow, lineage m
 	s.FirstLineage = lineage
 	s.growths = growths
 	c.rows.Put(row.Name, &s)
+	if meta.Revision(c.nameChanges[s.slots.stream].Load()) > row.Revision { // The stream may have been deleted meanwhile.
+		c.Forget(row.Name)
+	}
 }
 
 // Created returns the stream of a row that [Cache.CreateFor] has just returned, if it is in the cache.

@@ -133,6 +133,16 @@ func TestAStreamThatChangedDuringItsCreationIsReadAgain(t *testing.T) {
 	}
 }
 
+func TestAStreamThatWasDeletedDuringItsCreationIsNotCached(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.must(f.catalog.Namespaces().Create(t.Context(), app.Namespace, catalog.NamespaceConfig{}, ""))
+	f.kv.afterGet = sync.OnceFunc(func() { f.Changed(catalog.RowChange{Name: app, Revision: 1 << 40}) })
+	f.must(f.Create(t.Context(), catalog.CreateStream{Name: app}))
+	if f.Shared(app, 0) != nil {
+		t.Error("the stream is in the cache after the watch has reported its delete, want it to be read again")
+	}
+}
+
 func TestACallerNeverGetsAnotherIncarnation(t *testing.T) {
 	f := newFixture(t, Options{AutoCreate: true})
 	old := f.create(catalog.StreamConfig{})

@@ -45,7 +45,15 @@ func (c *Cache) Changed(change catalog.RowChange) {
 		c.updates[slotOf(change.Name)].Add(1)
 	} else if change.Updated {
 		c.Grown(change.Name)
-	} else if s, ok := c.rows.Get(change.Name); ok && s.Revision < change.Revision {
-		c.Forget(change.Name) // Creations and deletes are too frequent to outdate other streams.
+	} else {
+		c.createdOrDeleted(change)
+	}
+}
+
+// createdOrDeleted drops only the stream's own row. Such changes are too frequent to outdate other streams.
+func (c *Cache) createdOrDeleted(change catalog.RowChange) {
+	c.nameChanges[slotOf(change.Name)].Store(int64(change.Revision)) // One watch reports them, in order.
+	if s, ok := c.rows.Get(change.Name); ok && s.Revision < change.Revision {
+		c.Forget(change.Name)
 	}
 }

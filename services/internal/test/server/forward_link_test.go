@@ -278,6 +278,30 @@ func TestAFollowerThatHasMissedAChangeOfLeaderFindsTheNewOne(t *testing.T) {
 	})
 }
 
+func TestAFollowerThatHasMissedADeleteChoosesTheShardOfAKeyAgain(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Tune: nodetest.LateWatches("c", "", 2*time.Second)}, func(t *testing.T, c *nodetest.Cluster) {
+		leader, late := c.Node("a"), c.Node("c")
+		appendKey := func(key string) uint32 {
+			records := []*varvev1.Record{{Key: []byte(key), Value: []byte("v")}}
+			response, err := late.Client.Streams.Append(c.Context(), &varvev1.AppendRequest{Stream: forwardedStream, Records: records})
+			c.Must(err)
+			return response.GetShard()
+		}
+		old := c.Create(forwardedStream, 2)
+		c.Lead(leader, old[1])
+		c.Advance(10 * time.Second)
+		key := "k"
+		for appendKey(key) != 1 {
+			key += "k"
+		}
+		c.Delete(old[0])
+		c.Create(forwardedStream, 1)
+		if got := appendKey(key); got != 0 {
+			t.Errorf("the record is in shard %d, want the only shard of the new stream", got)
+		}
+	})
+}
+
 func TestAStoppingLeaderAnswersTheCallsOnItsLinksAndClosesThem(t *testing.T) {
 	runForwarding(t, nodetest.Options{}, func(t *testing.T, f *forwarding) {
 		f.Delay(0, 10*time.Millisecond)
