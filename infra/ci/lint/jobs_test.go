@@ -22,6 +22,7 @@ var ownTiming = map[string]string{
 	"storage/archive/tracker.go":    "it belongs to a request",
 	"broker/outbox.go":              "it is part of replication",
 	"cluster/peer/node.go":          "it is part of replication",
+	"cluster/peer/call_link.go":     "it is the idle timeout of a connection",
 	"cluster/membership/lease.go":   "the renewals of a lease overlap",
 	"feature/push/worker.go":        "it gives back the jobs that a worker has leased too early",
 	"feature/queue/delay.go":        "it is the retry policy that a user has set",
