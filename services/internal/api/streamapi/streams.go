@@ -53,8 +53,8 @@ func (s Streams) Create(ctx context.Context, by api.Caller, r CreateStreamReques
 	if err != nil {
 		return api.Stream{}, err
 	}
-	if st, ok := s.broker.Streams().Created(row); ok {
-		return st, nil
+	if st := s.broker.Streams().Shared(n, row.Incarnation); st != nil { // The creation has cached it.
+		return *st, nil
 	}
 	return s.core.Refresh(ctx, row)
 }

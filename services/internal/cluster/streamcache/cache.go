@@ -26,7 +26,7 @@ type Stream struct {
 	Effective catalog.StreamConfig
 	Namespace catalog.NamespaceConfig
 	// FirstLineage is the lineage in which the stream's only shard was created. It is 0 unless the
-	// row comes from the creation itself; see [Cache.Created].
+	// row comes from the creation itself.
 	FirstLineage meta.Lineage
 
 	slots   slots
@@ -217,14 +217,6 @@ func (c *Cache) putCreated(ctx context.Context, row catalog.StreamRow, lineage m
 	if meta.Revision(c.nameChanges[s.slots.stream].Load()) > row.Revision { // The stream may have been deleted meanwhile.
 		c.Forget(row.Name)
 	}
-}
-
-// Created returns the stream of a row that [Cache.CreateFor] has just returned, if it is in the cache.
-func (c *Cache) Created(row catalog.StreamRow) (Stream, bool) {
-	if s := c.cached(row.Name, row.Incarnation); s != nil {
-		return *s, true
-	}
-	return Stream{}, false
 }
 
 // Namespace returns the settings of the namespace in which [Cache.Create] would create a stream.
