@@ -138,7 +138,7 @@ func (sel *selection) take(codec *api.BatchCodec, entries []entry.Entry, page *P
 		next := end
 		if sel.batches {
 			page.Batches = append(page.Batches, StoredBatch{Base: e.Offset, Count: uint32(info.Count), AppendTime: e.Time, Data: e.Payload})
-		} else if next, err = sel.decode(codec, e, &space, page); err != nil {
+		} else if next, err = sel.decode(codec, e, info.Compression != batch.None, &space, page); err != nil {
 			return false, err
 		}
 		if sel.records != unlimited {
@@ -179,10 +179,10 @@ func (sel *selection) reserve(entries []entry.Entry, page *Page) {
 
 // decode adds the selected records of a batch to a page while they fit into space. A page gets
 // at least one record. decode returns the offset of the first record that it did not take.
-func (sel *selection) decode(codec *api.BatchCodec, e *entry.Entry, space *int, page *Page) (meta.Offset, error) {
+func (sel *selection) decode(codec *api.BatchCodec, e *entry.Entry, compressed bool, space *int, page *Page) (meta.Offset, error) {
 	at, left := e.Offset, sel.records
-	compressed := codec.Enter(e.Payload)
 	if compressed {
+		codec.TakeSlot()
 		defer codec.Leave()
 	}
 	for r, err := range codec.BoundedRecords(e.Payload) {
