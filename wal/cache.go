@@ -66,7 +66,7 @@ func (c *cache) append(s *shard, e *entry.Entry) {
 			return
 		}
 		// Blocks grow with the shard, so that many slow shards leave little memory unused.
-		size = max(size, min(len(last.data)*3/2, maxBlock))
+		size = max(size, min(cap(last.data)*3/2, maxBlock))
 	}
 	c.insert(s, entryRun{e.LSN, e.LSN + 1, e.Append(slices.Grow([]byte(nil), size))})
 }

@@ -58,6 +58,20 @@ func TestTheFirstReadOfRecentEntriesNeedsNoFile(t *testing.T) {
 	}
 }
 
+func TestBlocksGrowWithTheirShard(t *testing.T) {
+	r, account := openCached(t, 1<<20)
+	n := r.interleave(500)
+	r.log.mu.Lock()
+	blocks := len(r.log.index.byNumber[n].cached)
+	r.log.mu.Unlock()
+	if blocks > 20 {
+		t.Errorf("500 entries lie in %d blocks, want at most 20", blocks)
+	}
+	if used, entries := account.used.Load(), int64(2*500*(200+entry.HeaderSize)); used > entries*3/2 {
+		t.Errorf("the cache is charged %d bytes for entries of %d, want at most half as much again", used, entries)
+	}
+}
+
 func TestTheSecondReadOfScatteredEntriesNeedsNoFile(t *testing.T) {
 	r, _ := openCached(t, 1<<20)
 	n := r.interleave(200)

@@ -50,10 +50,9 @@ func (c *Codec) Records(b []byte) iter.Seq2[Record, error] {
 // headers and with [ErrTooManyHeaders]. After that error, and no other, the iteration continues.
 func (c *Codec) BoundedRecords(b []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		var dropped bool
-		err := c.each(b, &dropped, func(r *Record) bool {
-			if dropped {
-				dropped = false
+		err := c.each(b, true, func(r *Record) bool {
+			if r.Headers != nil && len(r.Headers) == 0 { // See scanner.bounded.
+				r.Headers = nil
 				return yield(*r, ErrTooManyHeaders)
 			}
 			return yield(*r, nil)
@@ -66,9 +65,9 @@ func (c *Codec) BoundedRecords(b []byte) iter.Seq2[Record, error] {
 
 // Each is [Codec.Records] without a copy of each: it calls each until that says false, with
 // one Record that is filled anew.
-func (c *Codec) Each(b []byte, each func(*Record) bool) error { return c.each(b, nil, each) }
+func (c *Codec) Each(b []byte, each func(*Record) bool) error { return c.each(b, false, each) }
 
-func (c *Codec) each(b []byte, dropped *bool, each func(*Record) bool) error {
+func (c *Codec) each(b []byte, bounded bool, each func(*Record) bool) error {
 	info, err := Parse(b)
 	if err != nil {
 		return err
@@ -77,7 +76,7 @@ func (c *Codec) each(b []byte, dropped *bool, each func(*Record) bool) error {
 	if err != nil {
 		return err
 	}
-	return c.scan(scanner{buf: raw, dropped: dropped}, &info, true, each)
+	return c.scan(scanner{buf: raw, bounded: bounded}, &info, true, each)
 }
 
 // Validate is [Check] that also goes through the records, decompressing them, so

@@ -74,8 +74,8 @@ type scanner struct {
 	buf []byte
 	bad string // what failed; empty while all is well
 
-	// If dropped is not nil, a record with more than MaxHeaders headers keeps none, and sets it.
-	dropped *bool
+	// If bounded is set, a record with more than MaxHeaders headers keeps none. Only its Headers are empty but not nil.
+	bounded bool
 }
 
 // ErrTooManyHeaders is the [ErrTooLarge] of one record. See [Codec.BoundedRecords].
@@ -197,8 +197,8 @@ func (s *scanner) record(r *Record, info *Info, index int, keep bool) {
 	}
 	*r = Record{Key: in.bytes(), Value: in.bytes(), Time: t, Offset: info.BaseOffset + int64(index)}
 	headers := in.length(0, 2)
-	if s.dropped != nil && headers > MaxHeaders {
-		*s.dropped, keep = true, false
+	if s.bounded && headers > MaxHeaders {
+		r.Headers, keep = []Header{}, false
 	}
 	if keep && headers > 0 {
 		r.Headers = make([]Header, headers)
