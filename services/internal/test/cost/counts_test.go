@@ -18,6 +18,7 @@ const (
 	allocations kind = iota
 	logBytes
 	zeroBytes
+	logReads
 	syncs
 	messages
 	proposals
@@ -34,6 +35,7 @@ var kinds = [numKinds]struct {
 	allocations:    {"allocations", 0},
 	logBytes:       {"log-bytes", 4096},
 	zeroBytes:      {"zero-bytes", 4096},
+	logReads:       {"log-reads", 3},
 	syncs:          {"syncs", 3},
 	messages:       {"messages", 6},
 	proposals:      {"proposals", 2},

@@ -14,6 +14,7 @@
 //     catalog and bucket
 //   - log-bytes: bytes written to the log and its checkpoints, including padding
 //   - zero-bytes: bytes of the writes that have only zeroes, which reserve space for the log or erase records
+//   - log-reads: reads of the log's files and checkpoints
 //   - syncs: syncs of the log's files and directories
 //   - messages: replication messages, notices and HTTP requests from one broker to another
 //   - proposals: transactions in the catalog, and grants and revocations of its leases; etcd can commit several
@@ -21,8 +22,8 @@
 //   - bucket-requests: requests to the bucket, with one for each page of a listing
 //
 // The counts include the background jobs that run during a measurement, except the allocations of a replay from the bucket. So that one run of a job does not fail a
-// count near zero, a whole measurement may differ by 2 proposals, 2 bucket requests, 3 syncs, 6 messages and 4 KiB.
-// The test does not count system calls, copied bytes, reads of the catalog, or the work of TLS and etcd. An update
+// count near zero, a whole measurement may differ by 2 proposals, 2 bucket requests, 3 syncs, 3 reads, 6 messages and 4 KiB.
+// The test does not count other system calls, copied bytes, reads of the catalog, or the work of TLS and etcd. An update
 // also records changes from 3% on, which do not fail the test. ARGS='-v -run TestCost/append-kafka' prints the
 // counts of the matching rows.
 package cost

@@ -19,8 +19,8 @@ import (
 
 // meter counts what the brokers of one cluster do.
 type meter struct {
-	logBytes, zeroBytes, syncs atomic.Int64
-	messages                   atomic.Int64 // Those of replication, and HTTP requests from one broker to another.
+	logBytes, zeroBytes, logReads, syncs atomic.Int64
+	messages                             atomic.Int64 // Those of replication, and HTTP requests from one broker to another.
 }
 
 // attach is a [nodetest.Options.Tune] that only observes.
@@ -67,6 +67,7 @@ func (m *meter) read(c *nodetest.Cluster) counts {
 		allocations: float64(memory.Mallocs),
 		logBytes:    float64(m.logBytes.Load()),
 		zeroBytes:   float64(m.zeroBytes.Load()),
+		logReads:    float64(m.logReads.Load()),
 		syncs:       float64(m.syncs.Load()),
 		messages:    float64(m.messages.Load()),
 		proposals:   float64(c.KV.Proposals()),
@@ -84,7 +85,7 @@ func (n meteredNetwork) Send(to meta.BrokerID, message peer.Message) {
 	n.Node.Send(to, message)
 }
 
-// meteredDisk counts the writes and syncs of a broker's log, including its checkpoints.
+// meteredDisk counts the reads, writes and syncs of a broker's log, including its checkpoints.
 type meteredDisk struct {
 	vfs.FS
 	meter *meter
@@ -108,6 +109,11 @@ func (d meteredDisk) SyncDir(name string) error {
 type meteredFile struct {
 	vfs.File
 	meter *meter
+}
+
+func (f meteredFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.meter.logReads.Add(1)
+	return f.File.ReadAt(p, offset)
 }
 
 // WriteAt counts zeroes separately, because one prepared log file would hide thousands of appends.

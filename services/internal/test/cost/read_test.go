@@ -4,6 +4,7 @@ package cost_test
 
 import (
 	"fmt"
+	"net/http"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
@@ -16,11 +17,17 @@ const tailReaders = 10
 // replayRecords is the length of a replay. Each record is a batch of its own.
 const replayRecords = 5000
 
+// The records of these streams are appended in turn, so that no two of one stream are adjacent in the log.
+const scatteredStreams, scatteredRecords = 8, 256
+
 func readOperations() []operation {
 	const tail, replay = "record appended and sent to 10 readers", "replay of 5,000 single records"
+	const scattered = "first HTTP read of 256 single records"
 	return []operation{
 		{"tail-sdk", tail, 200, tailing(sdkReader)},
 		{"tail-kafka", tail, 200, tailing(kafkaReader)},
+		{"read-scattered", scattered, scatteredStreams, readingScattered((*world).Leader)},
+		{"read-scattered-follow", scattered + " on a follower", scatteredStreams, readingScattered((*world).follower)},
 		{"replay-sdk-log", replay, 5, replayingLog(sdkReader)},
 		{"replay-kafka-log", replay, 5, replayingLog(kafkaReader)},
 		{"replay-sdk-bucket", replay, 1, replayingBucket(sdkReader)},
@@ -72,6 +79,37 @@ func tailing(connect reader) func(*world) {
 		for range tailReaders {
 			w.Must(<-results)
 		}
+	}
+}
+
+func (w *world) follower(id meta.ShardID) *nodetest.Node { return w.Leader(id).Others()[0] }
+
+func readingScattered(through func(*world, meta.ShardID) *nodetest.Node) func(*world) {
+	return func(w *world) {
+		ids := w.smallStreams(scatteredStreams)
+		for range scatteredRecords - 1 {
+			for _, id := range ids {
+				w.Append(id, value)
+			}
+		}
+		get := func(n *nodetest.Node, id meta.ShardID, offset string) []byte {
+			_, body, err := n.Client.Do(w.ctx, http.MethodGet, "/v1/stream/"+id.Stream.Name+"?offset="+offset, nil, nil)
+			w.Must(err)
+			return body
+		}
+		w.quiesce()
+		nodes := make([]*nodetest.Node, len(ids))
+		for i, id := range ids {
+			nodes[i] = through(w, id)
+			get(nodes[i], id, "now") // This opens the connection, and reads no record.
+		}
+		w.measure(func() {
+			for i, id := range ids {
+				if got, want := len(get(nodes[i], id, "-1")), scatteredRecords*len(value); got != want {
+					w.T.Fatalf("bytes read = %d, want %d", got, want)
+				}
+			}
+		})
 	}
 }
 
