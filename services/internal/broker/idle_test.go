@@ -106,7 +106,7 @@ func idleBytes(t testing.TB, streams int) (held, open int64) {
 	n.Start()
 	appendEach(t, n, ids, batch.Producer{ID: 7, Epoch: 0, Sequence: 10})
 	n.Broker.Rest()
-	n.Broker.Log().ShrinkCache(0) // The cache has a fixed size, however many streams there are.
+	n.Broker.Log().ShrinkCache(0)                       // The cache has a fixed size, however many streams there are.
 	c.Eventually("the log's spare files", func() bool { // their pages are no stream's
 		bytes, _ := n.Disk.Unsynced()
 		return bytes == 0
