@@ -61,10 +61,16 @@ func appendRequest(id meta.ShardID, values []string) *varvev1.AppendRequest {
 }
 
 // Read returns the values from an offset to the tail.
-func (c *Cluster) Read(id meta.ShardID, from meta.Offset) (values []string) {
+func (c *Cluster) Read(id meta.ShardID, from meta.Offset) []string {
+	c.T.Helper()
+	return c.ReadThrough(c.Any(), id, from)
+}
+
+// ReadThrough is Read through one broker, which answers from its own replica if it has one.
+func (c *Cluster) ReadThrough(n *Node, id meta.ShardID, from meta.Offset) (values []string) {
 	c.T.Helper()
 	for next := uint64(from); ; {
-		page := call(c, c.Any().Client.Streams.Read, &varvev1.ReadRequest{
+		page := call(c, n.Client.Streams.Read, &varvev1.ReadRequest{
 			Stream: id.Stream.String(), Incarnation: new(uint64(id.Incarnation)), Shard: id.Shard,
 			Start: &varvev1.ReadRequest_Offset{Offset: next},
 		})

@@ -58,7 +58,7 @@ func TestCorruptLeaderResigns(t *testing.T) {
 			return []string{"archived"}
 		},
 		"a client's read": func(t *testing.T, c *nodetest.Cluster, id meta.ShardID, _ *nodetest.Node) []string {
-			if got := c.Read(id, 0); len(got) != 10 {
+			if got := c.ReadThrough(c.Leader(id), id, 0); len(got) != 10 {
 				t.Fatalf("read %q, want 10 records", got)
 			}
 			return nil
