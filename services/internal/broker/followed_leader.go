@@ -13,10 +13,16 @@ func (b *Broker) FollowedLeader(id meta.ShardID) (leader meta.BrokerID, ok bool)
 	if b.closing.Load() || b.registry.CutOff() {
 		return "", false
 	}
-	s.mu.Lock()
-	if s.awake != nil && s.gone == nil {
-		leader, ok = s.awake.Follows()
-	}
-	s.mu.Unlock()
+	leader, ok = s.followed()
 	return leader, ok && b.network.Connected(leader)
+}
+
+// followed returns the leader that the replica follows, unless the shard is asleep or gone.
+func (s *shard) followed() (leader meta.BrokerID, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.awake == nil || s.gone != nil {
+		return "", false
+	}
+	return s.awake.Follows()
 }
