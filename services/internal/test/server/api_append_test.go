@@ -61,8 +61,8 @@ func TestAppendIsForwardedToTheLeader(t *testing.T) {
 		if want := (api.Hop{Broker: leader.ID, Address: leader.Address, Cluster: s.ClusterName(), Principal: caller.Principal}); peers.hops[0] != want {
 			t.Errorf("hop = %+v, want %+v", peers.hops[0], want)
 		}
-		if r := peers.requests[0]; r.Batch == nil || r.Records != nil || r.Shard == nil || r.Stream.Incarnation != nil {
-			t.Errorf("forwarded %+v, want a batch, a shard and no incarnation", r)
+		if r := peers.requests[0]; r.Batch == nil || r.Records != nil || r.Shard == nil || r.Stream.Incarnation == nil || *r.Stream.Incarnation != id.Incarnation {
+			t.Errorf("forwarded %+v, want a batch, a shard and the incarnation for which it was chosen", r)
 		}
 
 		peers.err = &api.Failure{Class: api.ClassFenceToken}

@@ -288,6 +288,7 @@ func TestAFollowerThatHasMissedADeleteChoosesTheShardOfAKeyAgain(t *testing.T) {
 			return response.GetShard()
 		}
 		old := c.Create(forwardedStream, 2)
+		c.Append(old[1], "places the shard")
 		c.Lead(leader, old[1])
 		c.Advance(10 * time.Second)
 		key := "k"
