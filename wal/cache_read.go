@@ -19,7 +19,11 @@ func (l *Log) readThrough(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]
 	if l.opts.Cache == nil {
 		return l.readOn(n, from, most, c)
 	}
-	view := l.viewCache(make([]entryRun, 0, 16), n, from, most)
+	return l.readView(l.viewCache(make([]entryRun, 0, 16), n, from, most), n, from, most, c)
+}
+
+// readView is readThrough with a view of the cache, which may be out of date by now.
+func (l *Log) readView(view cacheView, n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
 	cached, bytes, complete := view.read(from, most)
 	if complete {
 		return cached, nil

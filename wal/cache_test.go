@@ -107,6 +107,24 @@ func TestRemovedEntriesLeaveTheCache(t *testing.T) {
 	}
 }
 
+func TestAReadDoesNotJoinCachedEntriesWithTheirReplacements(t *testing.T) {
+	r, _ := openCached(t, 1<<20)
+	n := r.bind(1)
+	r.add(n, 2, 200)
+	r.add(n, 1, 2*maxCachedEntry)
+	view := r.log.viewCache(nil, n, 1, 1<<20)
+	r.must(r.write(n,
+		Record{Kind: Truncate, LSN: 1},
+		Record{Kind: Entry, Entry: entryAt(2, []byte("replacement"))},
+		Record{Kind: Entry, Entry: entryAt(3, []byte("replacement"))},
+	))
+	got, err := r.log.readView(view, n, 1, 1<<20, new(Cursor))
+	r.must(err)
+	if len(got) != 2 {
+		t.Errorf("the read returned %d entries, want only the 2 that were cached when it began", len(got))
+	}
+}
+
 func TestAReadDoesNotCacheEntriesThatWereReplacedMeanwhile(t *testing.T) {
 	r, _ := openCached(t, 1<<20)
 	n := r.interleave(10)

@@ -1,12 +1,28 @@
 package etcdkv
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
 )
+
+// A read that has passed its first checks may reach the member only after Close.
+func TestADirectReadOfAStoppedMemberFails(t *testing.T) {
+	s, err := Open(t.Context(), Options{Dir: t.TempDir(), NoSync: true, SegmentBytes: 256 << 10, Tick: 10 * time.Millisecond})
+	must(t, err)
+	put(t, s, "key", "value")
+	must(t, s.Close())
+	_, err = s.readDirectly(t.Context(), []byte(s.opt.Prefix+"key"), nil, mvcc.RangeOptions{})
+	if !errors.Is(err, meta.ErrUnavailable) {
+		t.Errorf("error = %v, want that the catalog is unavailable", err)
+	}
+}
 
 func TestAPageDoesNotVisitTheRestOfItsRange(t *testing.T) {
 	s, err := Open(t.Context(), Options{Dir: t.TempDir(), NoSync: true, SegmentBytes: 256 << 10, Tick: 10 * time.Millisecond})
