@@ -51,7 +51,7 @@ def full_name(name: str) -> str:
 class Binding:
     """What a client remembers of a stream between calls."""
 
-    incarnation: int | None = None
+    table: tuple[int, int] | None = None  # Its incarnation and its number of shards.
     producers: list[tuple[str, float]] = field(default_factory=list)  # Those that no call is using, and when each was received.
     shards: int = 0  # The number that they divide records by.
 
@@ -64,6 +64,7 @@ class _Local:
     session: aiohttp.ClientSession | None = None
     refreshing: asyncio.Lock = field(default_factory=asyncio.Lock)
     leaders: dict[tuple[str, str, str], Leader] = field(default_factory=dict)
+    batches: dict[Any, Any] = field(default_factory=dict)  # For tables: the newest unanswered batch of each lane.
     slots: dict[str, asyncio.Semaphore] = field(default_factory=lambda: defaultdict(lambda: asyncio.Semaphore(_SLOTS)))
 
     async def close(self) -> None:
@@ -256,6 +257,7 @@ class Transport:
         lease: float = 0,
         encoded: bytes = b"",
         check: Callable[[M], None] | None = None,
+        retry: bool = True,
     ) -> M:
         """Calls until it succeeds, or may not be repeated.
 
@@ -286,7 +288,7 @@ class Transport:
             temporary = error.detail.retryable if error.detail.reason else isinstance(error, errors.Unavailable)
             if temporary and not isinstance(error, errors.Throttled):
                 self.connection.turn = max(self.connection.turn, turn + 1)
-            if not (temporary or refresh) or unknown and effect == "once":
+            if not retry or not (temporary or refresh) or unknown and effect == "once":
                 raise error
             delay = max(pause * random.uniform(0.5, 1.5), to_seconds(error.detail.throttled.retry_after))
             if time.monotonic() + delay >= deadline:

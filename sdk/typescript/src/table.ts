@@ -1,6 +1,6 @@
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { fromDetail, hasCode, ignoring } from "./errors.js";
-import { type BatchKeysResponse, KeyOperationKind, type KeyOperationSchema, type KeyResult, TableEventKind, TableService } from "./gen/varve/v1/table_pb.js";
+import { fromDetail, hasCode, ignoring, VarveError } from "./errors.js";
+import { type BatchKeysResponse, KeyOperationKind, type KeyResult, TableEventKind, TableService } from "./gen/varve/v1/table_pb.js";
+import { attempt, type Operation, shardOf } from "./keys.js";
 import { known } from "./options.js";
 import { type Key, toBytes, toDuration, toText } from "./records.js";
 import { type CreateOptions, describe, Stream } from "./stream.js";
@@ -32,7 +32,7 @@ interface WriteOptions extends CallOptions {
   ifVersion?: string;
 }
 
-/** A key-value table. Operations on a key are linearizable, and a write that is retried takes effect once. */
+/** A key-value table. Operations on a key are linearizable, and a write that is retried takes effect once. Concurrent calls share requests. */
 export class Table {
   readonly #stream: Stream;
 
@@ -100,20 +100,33 @@ export class Table {
     return this.#run({ kind, key: toBytes(key), ...change, ttl: toDuration(ttlMs), ifAbsent, ifVersion, ...id }, options).finally(() => idle.push(id));
   }
 
-  async #run(operation: MessageInitShape<typeof KeyOperationSchema>, options: CallOptions): Promise<KeyResult> {
+  async #run(operation: Operation, options: CallOptions): Promise<KeyResult> {
     const binding = this.transport.binding(this.name);
-    binding.incarnation ??= (await describe(this.transport, this.name, options)).incarnation;
-    const request = { table: this.name, incarnation: binding.incarnation, operations: [operation] };
+    const { incarnation, shards } = (binding.table ??= await describe(this.transport, this.name, options));
     const timeoutMs = Math.min(options.timeoutMs ?? this.transport.timeoutMs, 300_000); // A request id counts for ten minutes.
+    const lane = { table: this.name, incarnation, shard: shardOf(operation.key, shards), timeoutMs };
+    const deadline = performance.now() + timeoutMs;
+
+    const result = await attempt(this.transport, lane, operation, options.signal);
+    if (!result.error) return result;
+    const first = fromDetail(result.error);
+    try {
+      if (!result.error.retryable) throw first;
+      return await this.#retry(operation, incarnation, { ...options, timeoutMs: Math.max(deadline - performance.now(), 0) });
+    } catch (error) {
+      if (error instanceof VarveError) error.mayHaveApplied = Boolean(operation.requestId) && (first.mayHaveApplied || error.mayHaveApplied);
+      if (hasCode(error, "stream_deleted")) binding.table = undefined;
+      throw error;
+    }
+  }
+
+  /** Repeats an operation alone, so that it gets its own retries and its own error. */
+  async #retry(operation: Operation, incarnation: bigint, options: CallOptions): Promise<KeyResult> {
+    const request = { table: this.name, incarnation, operations: [operation] };
     const check = ({ results: [{ error }] }: BatchKeysResponse) => {
       if (error) throw fromDetail(error);
     };
-    try {
-      const effect = operation.requestId ? "idempotent" : "reads";
-      return (await this.transport.call(TableService.method.batchKeys, request, effect, { ...options, timeoutMs, check })).results[0];
-    } catch (error) {
-      if (hasCode(error, "stream_deleted")) binding.incarnation = undefined;
-      throw error;
-    }
+    const effect = operation.requestId ? "idempotent" : "reads";
+    return (await this.transport.call(TableService.method.batchKeys, request, effect, { ...options, check })).results[0];
   }
 }

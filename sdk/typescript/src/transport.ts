@@ -6,6 +6,7 @@ import { fromDetail, hasCode, VarveError } from "./errors.js";
 import { ErrorDetailSchema } from "./gen/varve/v1/error_pb.js";
 import type { RelayedShards } from "./gen/varve/v1/whole_stream_pb.js";
 import { hasNodeFetch, mayBypassFetch, type Send, sender } from "./http.js";
+import type { KeyBatch } from "./keys.js";
 import { brokerUrl, Leader } from "./leader.js";
 import { known, type OptionCheck, optionCheck } from "./options.js";
 import { hasFewConnections, sharePolls } from "./polling.js";
@@ -42,11 +43,13 @@ interface Details<T> extends CallOptions {
   decode?: (response: Uint8Array) => T;
   /** Throws an error that a response carries. */
   check?: (response: T) => void;
+  /** With false, the call makes one attempt. */
+  retry?: boolean;
 }
 
 /** What a client remembers of a stream between calls. */
 export interface Binding {
-  incarnation?: bigint;
+  table?: { incarnation: bigint; shards: number };
   /** Those that no call is using, and when each was received. */
   producers: [producer: string, received: number][];
   /** The number that they divide records by. */
@@ -67,6 +70,8 @@ export function randomId(): string {
 export class Transport {
   /** For tables: those not in use, each with its last sequence. */
   readonly requestIds: { requestId: string; sequence: bigint }[] = [];
+  /** For tables: the newest unanswered batch of each lane. */
+  readonly batches = new Map<string, KeyBatch>();
   readonly timeoutMs: number;
   readonly warn: (message: string, error: unknown) => void;
   readonly checkOptions: OptionCheck;
@@ -154,7 +159,7 @@ export class Transport {
   /** Calls until it succeeds, or may not be repeated. */
   async call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>, request: MessageInitShape<I>, effect: "reads" | "idempotent" | "once",
-    { signal, timeoutMs = this.timeoutMs, waitMs = 0, leaseMs = 0, excuseBlocking, encoded, check, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
+    { signal, timeoutMs = this.timeoutMs, waitMs = 0, leaseMs = 0, excuseBlocking, encoded, check, retry = true, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
     const body = join(toBinary(method.input, create(method.input, request)), encoded);
     let deadline = performance.now() + timeoutMs + waitMs;
@@ -182,7 +187,7 @@ export class Transport {
       refreshed = error.code === "unauthenticated" && typeof this.#options.token === "function" && !refreshed;
       const temporary = error.detail?.retryable ?? error.code === "unavailable";
       if (temporary && error.code !== "throttled") this.#turn = Math.max(this.#turn, turn + 1);
-      if (!(temporary || refreshed) || (mayHaveApplied && effect === "once")) throw error;
+      if (!retry || !(temporary || refreshed) || (mayHaveApplied && effect === "once")) throw error;
       const figures = error.detail?.figures;
       const delay = Math.max(pause * (0.5 + Math.random()), figures?.case === "throttled" ? toMs(figures.value.retryAfter) : 0);
       if (performance.now() + delay >= deadline) {

@@ -1,12 +1,14 @@
 """Tables and counters."""
 
 import json
+import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any, Literal
 from uuid import uuid4
 
 from varve import errors
+from varve._keys import Lane, attempt, shard_of
 from varve._transport import POLL, Transport
 from varve.aio.stream import Stream
 from varve.records import Key, Seconds, encode_value, to_bytes, to_duration
@@ -46,7 +48,10 @@ class Change(Entry):
 
 
 class Table:
-    """A key-value table. Operations on a key are linearizable, and a write that is retried takes effect once."""
+    """A key-value table. Operations on a key are linearizable, and a write that is retried takes effect once.
+
+    Concurrent calls share requests.
+    """
 
     def __init__(self, transport: Transport, name: str) -> None:
         self._transport = transport
@@ -111,17 +116,37 @@ class Table:
             idle.append((request_id, sequence + 1))
 
     async def _run(self, operation: pb.KeyOperation) -> pb.KeyResult:
+        binding = self._transport.connection.binding(self.name)
+        if not binding.table:
+            info = await Stream(self._transport, self.name).info()
+            binding.table = info.incarnation, info.shards
+        incarnation, shards = binding.table
+        timeout = min(self._transport.timeout, 300)  # A request id counts for ten minutes.
+        lane = Lane(self.name, incarnation, shard_of(operation.key, shards), operation.kind, timeout)
+        deadline = time.monotonic() + timeout
+
+        result = await attempt(self._transport.within(timeout), lane, operation)
+        if not result.HasField("error"):
+            return result
+        first = errors.from_detail(result.error)
+        try:
+            if not result.error.retryable:
+                raise first
+            return await self._retry(operation, incarnation, deadline - time.monotonic())
+        except errors.Error as error:
+            error.may_have_applied = bool(operation.request_id) and (first.may_have_applied or error.may_have_applied)
+            if isinstance(error, errors.StreamDeleted):
+                binding.table = None
+            raise
+
+    async def _retry(self, operation: pb.KeyOperation, incarnation: int, timeout: float) -> pb.KeyResult:
+        """Repeats an operation alone, so that it gets its own retries and its own error."""
+
         def check(response: pb.BatchKeysResponse) -> None:
             if response.results[0].HasField("error"):
                 raise errors.from_detail(response.results[0].error)
 
-        binding = self._transport.connection.binding(self.name)
-        binding.incarnation = binding.incarnation or (await Stream(self._transport, self.name).info()).incarnation
-        request = pb.BatchKeysRequest(table=self.name, incarnation=binding.incarnation, operations=[operation])
-        transport = self._transport.within(min(self._transport.timeout, 300))  # A request id counts for ten minutes.
+        request = pb.BatchKeysRequest(table=self.name, incarnation=incarnation, operations=[operation])
+        transport = self._transport.within(max(timeout, 0))
         effect: Literal["reads", "idempotent"] = "idempotent" if operation.request_id else "reads"
-        try:
-            return (await transport.call("TableService/BatchKeys", request, pb.BatchKeysResponse, effect, check=check)).results[0]
-        except errors.StreamDeleted:
-            binding.incarnation = None
-            raise
+        return (await transport.call("TableService/BatchKeys", request, pb.BatchKeysResponse, effect, check=check)).results[0]
