@@ -3,10 +3,11 @@
 import asyncio
 import functools
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import CancelledError
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
+from varve._pages import pages_of
 from varve._process import check_fork, new_loop, track
 from varve._transport import cancel
 from varve.errors import Error
@@ -93,15 +94,17 @@ def blocking(method: Callable[Concatenate[A, P], Coroutine[Any, Any, R]]) -> Cal
 
 
 def iterating(method: Callable[Concatenate[A, P], AsyncIterator[R]]) -> Callable[Concatenate[Wrapper[A], P], Iterator[R]]:
+    """Takes a `paged` method. It waits for the loop's thread once for each page, which is far cheaper than for each item."""
+
     @functools.wraps(method)
     def call(self: Wrapper[A], /, *args: P.args, **kwargs: P.kwargs) -> Iterator[R]:
-        items = method(self._inner, *args, **kwargs)
+        pages = pages_of(method)(self._inner, *args, **kwargs)
 
-        async def step() -> R | None:
-            return await anext(items, None)
+        async def step() -> Iterable[R] | None:
+            return await anext(pages, None)
 
-        while (item := self._loop.run(step())) is not None:
-            yield item
+        while (page := self._loop.run(step())) is not None:
+            yield from page
 
     return call
 

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Literal
 from uuid import uuid4
 
+from varve._pages import paged
 from varve._transport import Authorities, Connection, Token, Transport, full_name
 from varve.aio.folder import FolderEntry, list_folder
 from varve.aio.group import Group
@@ -77,17 +78,18 @@ class Client:
             raise ValueError(f"the streams are {streams}: give at least one, and all in the same namespace")
         return Group(self._transport, streams, name, start == "latest", auto_commit, session_timeout, skip_trimmed)
 
-    async def streams(self, namespace: str = "default", prefix: str = "") -> AsyncIterator[StreamInfo]:
+    @paged
+    async def streams(self, namespace: str = "default", prefix: str = "") -> AsyncIterator[list[StreamInfo]]:
         request = pb.ListStreamsRequest(namespace=namespace, prefix=prefix, page_size=1000)
         while True:
             page = await self._transport.call("CatalogService/ListStreams", request, pb.ListStreamsResponse, "reads")
-            for stream in page.streams:
-                yield StreamInfo.of(stream)
+            yield [StreamInfo.of(stream) for stream in page.streams]
             if not page.next_page_token:
                 return
             request.page_token = page.next_page_token
 
-    def list_folder(self, prefix: str = "") -> AsyncIterator[FolderEntry]:
+    @paged
+    def list_folder(self, prefix: str = "") -> AsyncIterator[list[FolderEntry]]:
         """Yields the streams and the folders directly under a prefix. A slash in a name ends the name of a folder.
 
         prefix: it begins with the namespace, as "app/users/" does. One without a slash lists namespaces as folders.

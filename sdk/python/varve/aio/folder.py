@@ -18,12 +18,11 @@ class FolderEntry:
     """It is None for a folder."""
 
 
-async def list_folder(transport: Transport, prefix: str) -> AsyncIterator[FolderEntry]:
+async def list_folder(transport: Transport, prefix: str) -> AsyncIterator[list[FolderEntry]]:
     request = ListFolderRequest(prefix=prefix, page_size=1000)
     while True:
         page = await transport.call("PrefixService/ListFolder", request, ListFolderResponse, "reads")
-        for entry in page.entries:
-            yield FolderEntry(entry.name, StreamInfo.of(entry.stream) if entry.HasField("stream") else None)
+        yield [FolderEntry(e.name, StreamInfo.of(e.stream) if e.HasField("stream") else None) for e in page.entries]
         if not page.next_page_token:
             return
         request.page_token = page.next_page_token

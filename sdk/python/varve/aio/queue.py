@@ -18,6 +18,7 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
 from varve import errors
+from varve._pages import paged
 from varve._transport import STREAM_POLL, Transport, cancel, full_name, ignore_result, log
 from varve.aio.push import PushInfo, choose_secret, push_headers, push_info
 from varve.aio.status import JobPosition, JobStatus, ListedJob, job_status, listed_job, position_fields, queue_info
@@ -333,7 +334,8 @@ class Queue:
         r = await self._transport.call("BacklogService/RetryJob", request, job_pb2.RetryJobResponse, "idempotent")
         return job_status(r.job)
 
-    async def jobs(self, *, key: Key | None = None, all: bool = False) -> AsyncIterator[ListedJob]:
+    @paged
+    async def jobs(self, *, key: Key | None = None, all: bool = False) -> AsyncIterator[list[ListedJob]]:
         """Yields the jobs that are running, have failed or were postponed, and those that wait for them.
 
         They come in the order of shards and offsets, and the redriven ones last.
@@ -347,18 +349,17 @@ class Queue:
         request = job_pb2.ListJobsRequest(**self._names, key=encoded_key, all=all, page_size=_JOBS_PAGE)
         while True:
             page = await self._transport.call("BacklogService/ListJobs", request, job_pb2.ListJobsResponse, "reads")
-            for job in page.jobs:
-                yield listed_job(job, page.incarnation)
+            yield [listed_job(job, page.incarnation) for job in page.jobs]
             if not page.next_page_token:
                 return
             request.page_token, request.incarnation = page.next_page_token, page.incarnation
 
-    async def dead_letters(self) -> AsyncIterator[DeadLetter]:
+    @paged
+    async def dead_letters(self) -> AsyncIterator[list[DeadLetter]]:
         request = pb.ListDeadLettersRequest(**self._names)
         while True:
             page = await self._transport.call("QueueService/ListDeadLetters", request, pb.ListDeadLettersResponse, "reads")
-            for letter in page.letters:
-                yield DeadLetter(letter, self._names["stream"])
+            yield [DeadLetter(letter, self._names["stream"]) for letter in page.letters]
             if not page.HasField("next_id"):
                 return
             request.from_id, request.incarnation = page.next_id, page.incarnation

@@ -9,6 +9,7 @@ from uuid import uuid4
 
 from varve import errors
 from varve._keys import Lane, attempt, shard_of
+from varve._pages import paged
 from varve._transport import POLL, Transport
 from varve.aio.stream import Stream
 from varve.records import Key, Seconds, encode_value, to_bytes, to_duration
@@ -84,26 +85,26 @@ class Table:
     async def delete(self, key: Key, *, if_version: str | None = None) -> None:
         await self._write(pb.KEY_OPERATION_KIND_DELETE, key, pb.KeyOperation(if_version=if_version))
 
-    async def entries(self, prefix: Key = "") -> AsyncIterator[Entry]:
+    @paged
+    async def entries(self, prefix: Key = "") -> AsyncIterator[list[Entry]]:
         """Lists the keys in byte order."""
         info = await Stream(self._transport, self.name).info()
         request = pb.ListKeysRequest(table=self.name, incarnation=info.incarnation, prefix=to_bytes(prefix), page_size=1000)
         while True:
             page = await self._transport.call("TableService/ListKeys", request, pb.ListKeysResponse, "reads")
-            for entry in page.entries:
-                yield Entry(entry.key, entry.value, entry.version)
+            yield [Entry(entry.key, entry.value, entry.version) for entry in page.entries]
             if not page.next_page_token:
                 return
             request.page_token = page.next_page_token
 
-    async def watch(self, prefix: Key = "", *, current: bool = True) -> AsyncIterator[Change]:
+    @paged
+    async def watch(self, prefix: Key = "", *, current: bool = True) -> AsyncIterator[list[Change]]:
         """Yields the current values, and then each change once."""
         request = pb.WatchKeysRequest(table=self.name, prefix=to_bytes(prefix), current=current, wait=to_duration(POLL))
         transport, wait = self._transport, 0.0
         while True:
             response = await transport.call("TableService/WatchKeys", request, pb.WatchKeysResponse, "reads", wait=wait)
-            for event in response.events:
-                yield Change(event.entry.key, event.entry.value, event.entry.version, _KINDS[event.kind])
+            yield [Change(e.entry.key, e.entry.value, e.entry.version, _KINDS[e.kind]) for e in response.events]
             request.cursor, transport, wait = response.cursor, transport.within(), POLL
 
     async def _write(self, kind: pb.KeyOperationKind, key: Key, operation: pb.KeyOperation) -> pb.KeyResult:
