@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -112,12 +113,7 @@ func produceValues(ctx context.Context, client *sdk.Client, stream string, count
 
 func transactValues(ctx context.Context, client *sdk.Client, t task) error {
 	return client.Transact(ctx, func(tx *sdk.Tx) error {
-		for range t.count {
-			if err := tx.Append(ctx, t.stream, sdk.Record{Value: taskValue}); err != nil {
-				return err
-			}
-		}
-		return nil
+		return tx.Append(ctx, t.stream, slices.Repeat([]sdk.Record{{Value: taskValue}}, t.count)...)
 	})
 }
 
