@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -94,7 +95,12 @@ func (w *writer) run() {
 		laid := w.placed > w.done
 		head, err := w.l.take(!laid)
 		if err == nil && (laid || head != nil) {
+			shared, from := head != nil && head.next != nil, w.end
 			err = w.batch(head)
+			if shared && w.end-from < aheadFrom {
+				// Many callers with small writes were just answered. If they run first, more writes share the next sync.
+				runtime.Gosched()
+			}
 		} else if err == nil {
 			wait := w.due()
 			timer.Reset(wait)
