@@ -1,11 +1,16 @@
 import subprocess
 import sys
 import textwrap
+import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Any
 
 import varve
+
+Faults = dict[str, Callable[[bytes], bytes | None]]
 
 
 def values(records: Iterable[varve.Record]) -> list[Any]:
@@ -26,3 +31,15 @@ def run(program: str, address: str, name: str, first: str = "", status: int = 0)
     result = subprocess.run(command, capture_output=True, text=True, timeout=120)
     assert result.returncode == status, result.stderr
     return result.stderr
+
+
+@contextmanager
+def working(queue: varve.Queue, handler: Callable[[varve.Job], object], concurrency: int = 1) -> Iterator[None]:
+    stop = threading.Event()
+    with ThreadPoolExecutor() as pool:
+        worker = pool.submit(queue.work, handler, concurrency=concurrency, stop=stop)
+        try:
+            yield
+        finally:
+            stop.set()
+        worker.result()

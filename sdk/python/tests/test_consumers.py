@@ -26,8 +26,8 @@ def test_hanging_thread_blocks_neither_jobs_nor_exit(address: str, name: str, st
 
 
 def test_worker_ends_if_too_many_hang(address: str, name: str, stream: varve.Stream, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("varve.aio.queue._GRACE", 0.05)
-    monkeypatch.setattr("varve.aio.queue._MAX_ABANDONED", 1)
+    monkeypatch.setattr("varve.aio.lease._GRACE", 0.05)
+    monkeypatch.setattr("varve.aio.worker._MAX_ABANDONED", 1)
     stream.append(1)
 
     async def hang(job: varve.Job) -> None:

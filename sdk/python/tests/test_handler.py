@@ -55,7 +55,7 @@ def test_a_job_fails_if_its_handler_returns_a_generator(client: varve.Client, na
 
 @pytest.mark.parametrize("work_of", [generator, async_generator, coroutine])
 def test_a_job_fails_if_its_async_handler_returns_its_work(
-    client: varve.Client, address: str, name: str, stream: varve.Stream, work_of: aio.queue.Handler
+    client: varve.Client, address: str, name: str, stream: varve.Stream, work_of: aio.job.Handler
 ) -> None:
     stream.append("job")
 

@@ -5,46 +5,13 @@ import dataclasses
 import json
 import os
 import socket
-import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 
 import pytest
-from support import until
+from support import Faults, until, working
 
 import varve
-from varve._progress import Limit
-from varve._transport import Connection
 from varve.v1 import queue_pb2 as pb
-
-Faults = dict[str, Callable[[bytes], bytes | None]]
-
-
-@pytest.fixture
-def faults(monkeypatch: pytest.MonkeyPatch) -> Faults:
-    """Functions that replace the requests of a method. After None, the request hangs."""
-    post, faults = Connection.post, Faults()
-
-    async def faulty(self: Connection, method: str, body: bytes, limit: Limit) -> bytes:
-        changed = faults.get(method.split("/")[1], bytes)(body)
-        return await (limit.wait(asyncio.Future()) if changed is None else post(self, method, changed, limit))
-
-    monkeypatch.setattr(Connection, "post", faulty)
-    return faults
-
-
-@contextmanager
-def working(queue: varve.Queue, handler: Callable[[varve.Job], object]) -> Iterator[None]:
-    stop = threading.Event()
-    with ThreadPoolExecutor() as pool:
-        worker = pool.submit(queue.work, handler, stop=stop)
-        try:
-            yield
-        finally:
-            stop.set()
-        worker.result()
 
 
 def test_positions(client: varve.Client, name: str, stream: varve.Stream) -> None:
@@ -103,7 +70,7 @@ def test_job_given_up_loses_no_attempt(client: varve.Client, name: str, stream: 
 
     faults["Extend"] = lambda body: workers.append(pb.ExtendRequest.FromString(body).worker)
     with pytest.MonkeyPatch.context() as patch:  # The lease lasts longer than the worker knows, as under a new leader.
-        patch.setattr("varve.aio.queue.to_seconds", lambda duration: duration.seconds / 300)
+        patch.setattr("varve.aio.lease.to_seconds", lambda duration: duration.seconds / 300)
         with working(queue, handle):
             until(lambda: queue.status(position).state == "done")
     assert attempts == [1, 1]

@@ -2,9 +2,9 @@
 
 from varve.aio.feed import FeedInfo, Source, source_of
 from varve.aio.folder import FolderEntry
+from varve.aio.job import DeadLetter, Job, Postpone, Reject, RetryAfter
 from varve.aio.prefix import DeletedStream, DeleteResult
 from varve.aio.push import PushInfo
-from varve.aio.queue import DeadLetter, Job, Postpone, Reject, RetryAfter
 from varve.aio.status import JobStatus, ListedJob, QueueActivity, QueueInfo
 from varve.aio.stream import PurgeResult, StreamInfo
 from varve.aio.table import Change, Entry

@@ -7,7 +7,7 @@ from functools import partial
 from queue import SimpleQueue
 
 from varve._process import complete
-from varve.aio.queue import Job
+from varve.aio.job import Job
 
 
 class JobThreads:

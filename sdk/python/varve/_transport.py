@@ -11,7 +11,7 @@ import random
 import ssl
 import time
 from collections import OrderedDict, defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Hashable, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeVar
@@ -64,7 +64,7 @@ class _Local:
     session: aiohttp.ClientSession | None = None
     refreshing: asyncio.Lock = field(default_factory=asyncio.Lock)
     leaders: dict[tuple[str, str, str], Leader] = field(default_factory=dict)
-    batches: dict[Any, Any] = field(default_factory=dict)  # For tables: the newest unanswered batch of each lane.
+    batches: dict[Hashable, Any] = field(default_factory=dict)  # The newest unanswered batch of each lane.
     slots: dict[str, asyncio.Semaphore] = field(default_factory=lambda: defaultdict(lambda: asyncio.Semaphore(_SLOTS)))
 
     async def close(self) -> None:

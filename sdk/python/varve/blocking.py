@@ -14,8 +14,8 @@ from varve import aio
 from varve._loop import Loop, Wrapper, blocking, iterating, wrapping
 from varve._threads import JobThreads
 from varve._transport import Authorities, Token, cancel, ignore_result
+from varve.aio.job import Job, check_handler, check_result
 from varve.aio.producer import AppendOptions
-from varve.aio.queue import Job, check_handler, check_result
 from varve.records import Headers, Key, NewRecord, Position, Record, Seconds, Serializer
 
 

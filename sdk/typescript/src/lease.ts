@@ -95,16 +95,19 @@ export class Lease {
   private readonly names: Names & { receipts: string[] };
   readonly #id: string;
 
-  constructor(private readonly transport: Transport, names: Names, private readonly delivery: Delivery, private readonly worker: string) {
-    this.names = { ...names, receipts: [delivery.receipt] };
+  constructor(private readonly transport: Transport, private readonly queue: Names, private readonly delivery: Delivery, private readonly worker: string) {
+    this.names = { ...queue, receipts: [delivery.receipt] };
     this.#id = JSON.stringify(this.names);
   }
 
-  /** It first waits for the others, each of which would lose an attempt if this job crashed the process. */
-  async run(handler: Handler, others: Promise<void>[]): Promise<void> {
+  /**
+   * It first waits for the others, each of which would lose an attempt if this job crashed the process.
+   * `onReturn` learns whether the handler has succeeded, before the server does.
+   */
+  async run(handler: Handler, others: Promise<void>[], received: number, onReturn: (succeeded: boolean) => void): Promise<void> {
     const { id, record, shard, attempt, jobTimeout } = this.delivery;
     const held = new AbortController();
-    const holding = this.#hold(held.signal).catch(ignoring("aborted")).catch((error) => this.#warn("has lost its lease", error)).finally(() => held.abort());
+    const holding = this.#hold(received, held.signal).catch(ignoring("aborted")).catch((error) => this.#warn("has lost its lease", error)).finally(() => held.abort());
     if (others.length > 0) await Promise.race([Promise.all(others), sleep(aloneWaitMs, held.signal)]);
     if (held.signal.aborted) {
       standBy(this.#id);
@@ -119,6 +122,7 @@ export class Lease {
     const failure = await Promise.race([late, handled]);
     const lost = held.signal.aborted;
     held.abort();
+    onReturn(!failure && !lost);
     if (!lost) await this.#settle(failure).catch((error) => this.#warn("may be delivered again", error));
     await holding;
     standBy(this.#id);
@@ -137,12 +141,13 @@ export class Lease {
     standBy(this.#id, { url: `${url}/${parent.typeName}/${name}`, headers, body, leaseMs: toMs(lease) });
   }
 
-  /** Extends the lease until that fails. */
-  async #hold(signal: AbortSignal): Promise<never> {
+  /** Extends the lease until that fails or the signal aborts. */
+  async #hold(received: number, signal: AbortSignal): Promise<void> {
     const { lease } = this.delivery;
-    for (let began = performance.now(); ;) {
+    for (let began = received; ;) {
       this.#standBy();
       await sleep(began + toMs(lease) / 3 - performance.now(), signal);
+      if (signal.aborted) return;
       // If the event loop was blocked, the standby thread may have extended the lease.
       const timeoutMs = Math.max(began + toMs(lease) - performance.now(), toMs(lease) / 3);
       began = performance.now();
@@ -153,7 +158,7 @@ export class Lease {
 
   async #settle(failure?: { error: unknown }): Promise<unknown> {
     const options = settleOptions(this.transport, this.delivery);
-    if (!failure) return this.transport.call(methods.ack, this.names, "idempotent", options);
+    if (!failure) return (await this.#attemptAck()) || this.transport.call(methods.ack, this.names, "idempotent", options);
     const { error } = failure;
     if (error instanceof Postpone) {
       return this.transport.call(methods.nack, { ...this.names, delay: toDuration(error.delayMs), postpone: true }, "idempotent", options);
@@ -164,6 +169,19 @@ export class Lease {
     if (!chosen) this.#warn("has failed", error);
     const delayMs = chosen ? error.delayMs : Math.min(60_000, 125 * 2 ** this.delivery.attempt);
     return this.transport.call(methods.nack, { ...this.names, reason, delay: toDuration(delayMs), useBackoff: !chosen }, "idempotent", options);
+  }
+
+  /** Sends the receipt once, together with others, and returns whether it was accepted. */
+  #attemptAck(): Promise<boolean> {
+    const { queue, transport, delivery } = this;
+    const options = { ...settleOptions(transport, delivery), retry: false };
+    const send = async (receipts: string[]) => {
+      const response = await transport.call(methods.ack, { ...queue, receipts }, "idempotent", options);
+      const refused = new Set(response.refused.map(({ index }) => index));
+      return receipts.map((_, index) => !refused.has(index));
+    };
+    const name = JSON.stringify(["acks", queue.stream, queue.group, options.leaseMs]);
+    return transport.batches.join({ name, send, failure: () => false }, delivery.receipt, delivery.receipt.length);
   }
 
   #warn(what: string, error: unknown): void {

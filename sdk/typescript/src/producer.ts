@@ -50,7 +50,7 @@ async function send(transport: Transport, stream: string, batch: Batch, options:
   const [ack, compress] = [options.ack === "archive" ? Ack.ARCHIVE : Ack.QUORUM, Boolean(options.compression)];
   const request = { stream, producer, idle: toDuration(idleMs), shard, expectedOffset, fenceToken, ack, compress };
   try {
-    const response = await transport.call(method, request, "idempotent", { ...options, encoded: batch.bytes });
+    const response = await transport.call(method, request, "idempotent", { ...options, encoded: [batch.bytes] });
     if (response.shards > binding.shards) [idle.length, binding.shards] = [0, response.shards]; // The others would send keys back to their old shards.
     if (response.shards === binding.shards) idle.push([response.producer, Date.now()]);
     return response;

@@ -1,15 +1,15 @@
-import { ignoring, VarveError } from "./errors.js";
+import { VarveError } from "./errors.js";
 import { BacklogService, JobService, JobState } from "./gen/varve/v1/job_pb.js";
 import { PushService } from "./gen/varve/v1/push_pb.js";
-import { ConfigureMode, type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
-import { checkHandler, type Handler, Lease, type Names, release, splitReason } from "./lease.js";
+import { ConfigureMode, QueueService } from "./gen/varve/v1/queue_pb.js";
+import { checkHandler, type Handler, type Names, splitReason } from "./lease.js";
 import { type Confirmable, known } from "./options.js";
 import { exactJobFields, jobFields, type JobPosition } from "./position.js";
 import { chooseSecret, pushHeaders, type PushInfo, pushInfo, type PushSettings } from "./push.js";
-import { type Key, StoredRecord, toBytes, toDuration, toMs } from "./records.js";
-import { useStandby } from "./standby.js";
+import { type Key, StoredRecord, toBytes, toDuration } from "./records.js";
 import { type JobStatus, jobStatus, type ListedJob, listedJob, type QueueInfo, queueInfo } from "./status.js";
-import { type CallOptions, randomId, type Transport } from "./transport.js";
+import type { CallOptions, Transport } from "./transport.js";
+import { Worker, workerName } from "./worker.js";
 
 /** A job that was rejected or has no attempts left. */
 export interface DeadLetter extends StoredRecord {
@@ -60,18 +60,8 @@ export interface JobsOptions extends CallOptions {
 }
 
 const methods = QueueService.method;
-const receiveWaitMs = 2000; // A shutdown waits for the last Receive, because aborting it could cost its jobs an attempt.
 const jobsPage = 500;
 const selection = (ids: bigint[] | "all") => (ids === "all" ? { all: true } : { ids });
-let workers = 0;
-
-function workerName(): string {
-  try {
-    return `${process.getBuiltinModule("node:os").hostname().slice(0, 64)}-${process.pid}-${++workers}`;
-  } catch { // This is a browser, or Node.js before 20.16.
-    return `worker-${randomId().slice(0, 8)}`;
-  }
-}
 
 /** Hands the records of a stream to workers, each at least once. Append to the stream to add a job. */
 export class Queue {
@@ -89,49 +79,7 @@ export class Queue {
     const { concurrency = 1, signal, name: worker = workerName() } = options;
     if (toBytes(worker).length > 128) throw new RangeError("the worker's name must have at most 128 bytes");
     if (!(concurrency >= 1)) throw new RangeError("concurrency must be at least 1");
-    // By position. A job's next attempt takes over the slot of an earlier one whose handler has not returned.
-    const slots = new Map<string, Promise<void>>();
-    const running = new Set<Promise<void>>();
-    let incarnation: bigint | undefined;
-    let wake = () => {};
-    const receive = () => {
-      // The first request does not wait, or it would create the queue again if that is deleted meanwhile.
-      const mustExist = incarnation !== undefined;
-      const request = { ...this.names, incarnation, mustExist, worker, maxRecords: Math.min(concurrency - slots.size, 1000) };
-      return this.transport.poll(methods.receive, request, { waitMs: mustExist ? receiveWaitMs : 0 }, (r) => r.deliveries.length === 0);
-    };
-    const start = (delivery: Delivery) => {
-      const position = `${delivery.shard} ${delivery.record!.offset}`;
-      slots.delete(position);
-      const task: Promise<void> = new Lease(this.transport, this.names, delivery, worker).run(handler, delivery.alone ? [...slots.values()] : []).finally(() => {
-        if (slots.get(position) === task) slots.delete(position);
-        running.delete(task);
-        wake();
-      });
-      slots.set(position, task);
-      running.add(task);
-      return task;
-    };
-    const endStandby = this.transport.mayBypassFetch && useStandby((error) => this.transport.warn("leases are not extended while the event loop is blocked", error));
-    try {
-      while (!signal?.aborted) {
-        const response = await (incarnation
-          ? receive().catch(ignoring("deadline_exceeded")) : this.transport.awaitStream(`the worker of ${this.names.stream}`, receive, signal));
-        incarnation ??= response?.incarnation;
-        const [received, stopped, unstarted] = [performance.now(), signal?.aborted, [] as Delivery[]];
-        for (const delivery of response?.deliveries ?? []) {
-          // Jobs that have waited behind synchronous handlers go back to the queue, which costs them no attempt.
-          if (stopped || performance.now() - received > Math.min(toMs(delivery.lease) / 10, 1000)) unstarted.push(delivery);
-          else if (delivery.alone) await start(delivery);
-          else void start(delivery);
-        }
-        if (unstarted.length > 0) await release(this.transport, this.names, unstarted);
-        while (slots.size >= concurrency) await new Promise<void>((resolve) => (wake = resolve));
-      }
-    } finally {
-      await Promise.all(running);
-      if (endStandby) await endStandby();
-    }
+    await new Worker(this.transport, this.names, handler, { concurrency, signal, name: worker }).run();
   }
 
   /**

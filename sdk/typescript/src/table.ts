@@ -1,9 +1,14 @@
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { fromDetail, hasCode, ignoring, VarveError } from "./errors.js";
-import { type BatchKeysResponse, KeyOperationKind, type KeyResult, TableEventKind, TableService } from "./gen/varve/v1/table_pb.js";
-import { attempt, type Operation, shardOf } from "./keys.js";
+import { Applied } from "./gen/varve/v1/error_pb.js";
+import {
+  BatchKeysRequestSchema, type BatchKeysResponse, KeyOperationKind, type KeyOperationSchema, type KeyResult, KeyResultSchema, TableEventKind, TableService,
+} from "./gen/varve/v1/table_pb.js";
+import { shardOf } from "./keys.js";
 import { known } from "./options.js";
 import { type Key, toBytes, toDuration, toText } from "./records.js";
 import { type CreateOptions, describe, Stream } from "./stream.js";
+import type { Lane } from "./together.js";
 import { type CallOptions, pollMs, randomId, type Transport } from "./transport.js";
 
 /** A key and its value. */
@@ -25,6 +30,8 @@ export class Entry {
 
 /** An event of a watch. "synced" follows the current values. After "reset", discard yours: the current ones follow. */
 export type Change = { kind: "put" | "delete"; entry: Entry } | { kind: "reset" | "synced"; entry?: undefined };
+
+type Operation = MessageInitShape<typeof KeyOperationSchema> & { key: Uint8Array };
 
 interface WriteOptions extends CallOptions {
   ttlMs?: number;
@@ -104,10 +111,19 @@ export class Table {
     const binding = this.transport.binding(this.name);
     const { incarnation, shards } = (binding.table ??= await describe(this.transport, this.name, options));
     const timeoutMs = Math.min(options.timeoutMs ?? this.transport.timeoutMs, 300_000); // A request id counts for ten minutes.
-    const lane = { table: this.name, incarnation, shard: shardOf(operation.key, shards), timeoutMs };
+    const lane: Lane<Uint8Array, KeyResult> = {
+      name: `keys ${this.name} ${incarnation} ${shardOf(operation.key, shards)} ${operation.kind} ${timeoutMs}`,
+      send: async (encoded, signal) => {
+        const details = { encoded, signal, timeoutMs, retry: false };
+        return (await this.transport.call(TableService.method.batchKeys, { table: this.name, incarnation }, "idempotent", details)).results;
+      },
+      failure: (mayHaveApplied) => create(KeyResultSchema, { error: { retryable: true, applied: mayHaveApplied ? Applied.UNKNOWN : Applied.NO } }),
+    };
     const deadline = performance.now() + timeoutMs;
 
-    const result = await attempt(this.transport, lane, operation, options.signal);
+    // An operation that cannot be encoded fails here, without the others.
+    const encoded = toBinary(BatchKeysRequestSchema, create(BatchKeysRequestSchema, { operations: [operation] }));
+    const result = await this.transport.batches.join(lane, encoded, encoded.length, options.signal);
     if (!result.error) return result;
     const first = fromDetail(result.error);
     try {

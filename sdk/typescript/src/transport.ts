@@ -6,13 +6,13 @@ import { fromDetail, hasCode, VarveError } from "./errors.js";
 import { ErrorDetailSchema } from "./gen/varve/v1/error_pb.js";
 import type { RelayedShards } from "./gen/varve/v1/whole_stream_pb.js";
 import { hasNodeFetch, mayBypassFetch, type Send, sender } from "./http.js";
-import type { KeyBatch } from "./keys.js";
 import { brokerUrl, Leader } from "./leader.js";
 import { known, type OptionCheck, optionCheck } from "./options.js";
 import { hasFewConnections, sharePolls } from "./polling.js";
 import { Attempt } from "./progress.js";
 import { type Serializer, toDuration, toMs, toText } from "./records.js";
 import { sleep } from "./signals.js";
+import { Batches } from "./together.js";
 
 export interface ClientOptions {
   /** A secret, or a function that returns one. It is called again when its token is refused. */
@@ -38,7 +38,7 @@ interface Details<T> extends CallOptions {
   /** Moves the deadline by the time for which a blocked event loop has delayed the end of an attempt. */
   excuseBlocking?: boolean;
   /** Further fields of the request, already encoded. */
-  encoded?: Uint8Array;
+  encoded?: Uint8Array[];
   /** Replaces the generated decoder. */
   decode?: (response: Uint8Array) => T;
   /** Throws an error that a response carries. */
@@ -70,8 +70,7 @@ export function randomId(): string {
 export class Transport {
   /** For tables: those not in use, each with its last sequence. */
   readonly requestIds: { requestId: string; sequence: bigint }[] = [];
-  /** For tables: the newest unanswered batch of each lane. */
-  readonly batches = new Map<string, KeyBatch>();
+  readonly batches = new Batches();
   readonly timeoutMs: number;
   readonly warn: (message: string, error: unknown) => void;
   readonly checkOptions: OptionCheck;
@@ -161,7 +160,7 @@ export class Transport {
     method: DescMethodUnary<I, O>, request: MessageInitShape<I>, effect: "reads" | "idempotent" | "once",
     { signal, timeoutMs = this.timeoutMs, waitMs = 0, leaseMs = 0, excuseBlocking, encoded, check, retry = true, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
-    const body = join(toBinary(method.input, create(method.input, request)), encoded);
+    const body = join(toBinary(method.input, create(method.input, request)), encoded ?? []);
     let deadline = performance.now() + timeoutMs + waitMs;
     let [patience, mayHaveApplied, refreshed] = [effect === "once" ? Infinity : Math.min(firstPatienceMs, timeoutMs / 3), false, false];
     const leaseEnd = performance.now() + leaseMs;
@@ -227,12 +226,15 @@ export class Transport {
   }
 }
 
-function join(first: Uint8Array<ArrayBuffer>, second?: Uint8Array): Uint8Array<ArrayBuffer> {
-  if (!second) return first;
-  const both = new Uint8Array(first.length + second.length);
-  both.set(first);
-  both.set(second, first.length);
-  return both;
+function join(first: Uint8Array<ArrayBuffer>, others: Uint8Array[]): Uint8Array<ArrayBuffer> {
+  if (others.length === 0) return first;
+  const all = new Uint8Array(others.reduce((sum, part) => sum + part.length, first.length));
+  let length = 0;
+  for (const part of [first, ...others]) {
+    all.set(part, length);
+    length += part.length;
+  }
+  return all;
 }
 
 /** Only Node.js says why a request has failed. */

@@ -1,148 +1,22 @@
-"""Queues and their workers."""
+"""The calls on a queue."""
 
 import asyncio
-import inspect
-import itertools
-import math
-import os
-import socket
-import threading
-import time
-import traceback
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import suppress
-from datetime import timedelta
+from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any, Literal
-
-from google.protobuf.empty_pb2 import Empty
-from google.protobuf.message import Message
 
 from varve import errors
 from varve._pages import paged
-from varve._transport import STREAM_POLL, Transport, cancel, full_name, ignore_result, log
+from varve._transport import Transport, log
+from varve.aio.job import DeadLetter, Handler, check_handler
 from varve.aio.push import PushInfo, choose_secret, push_headers, push_info
 from varve.aio.status import JobPosition, JobStatus, ListedJob, job_status, listed_job, position_fields, queue_info
 from varve.aio.status import QueueInfo as QueueInfo
-from varve.records import Headers, Key, Record, Seconds, Serializer, encode, to_bytes, to_duration, to_seconds
+from varve.aio.worker import Worker
+from varve.records import Key, Seconds, to_bytes, to_duration
 from varve.v1 import job_pb2, push_pb2
 from varve.v1 import queue_pb2 as pb
 
-_RECEIVE_WAIT = 2  # A shutdown waits for the last Receive, because cancelling it could cost its jobs an attempt.
-_ALONE_WAIT = 60
-_GRACE = 2  # How long a handler keeps its slot after the job timeout.
-_MAX_ABANDONED = 64  # A worker ends when so many more handlers hang than it has slots.
-_MAX_SETTLE = 300  # A result is sent again for one lease, up to this long, even if the client's timeout is shorter.
 _JOBS_PAGE = 500
-_MAX_REASON = 1000  # In bytes.
-_TRACEBACK = "\nTraceback (innermost call last):\n"
-
-_worker_numbers = itertools.count(1)
-
-
-class Reject(Exception):
-    """A handler raises it to make its job a dead letter at once."""
-
-
-class RetryAfter(Exception):
-    """A handler raises it to choose when its job is attempted again."""
-
-    def __init__(self, delay: Seconds, reason: str = "") -> None:
-        super().__init__(reason)
-        self.delay = delay
-
-
-class Postpone(Exception):
-    """A handler raises it to get its job again after up to 7 days, without losing an attempt."""
-
-    def __init__(self, delay: Seconds) -> None:
-        if not 0 <= (delay.total_seconds() if isinstance(delay, timedelta) else delay) <= 7 * 86400:
-            raise ValueError(f"the delay is {delay}: a job can be postponed by 0 seconds to 7 days")
-        super().__init__(delay)
-        self.delay = delay
-
-
-class Job(Record):
-    """A record that a worker has leased."""
-
-    def __init__(self, delivery: pb.Delivery, stream: str = "") -> None:
-        super().__init__(delivery.record, delivery.shard, stream)
-        self._abandon_at: float | None = None
-        self.id = delivery.id
-        """It is the same whenever this queue delivers the record."""
-        self.attempt = delivery.attempt
-        self.cancelled = threading.Event()
-        """It is set when the lease is lost or the job has timed out. A blocking handler should then return."""
-
-    @staticmethod
-    def of(
-        value: object,
-        *,
-        key: Key | None = None,
-        headers: Headers | None = None,
-        attempt: int = 1,
-        stream: str = "jobs",
-        shard: int = 0,
-        offset: int = 0,
-        serializer: Serializer | None = None,
-    ) -> "Job":
-        """Returns a job with which a test can call a handler."""
-        record = encode(value, key, headers, None, serializer)
-        record.offset = offset
-        record.create_time.GetCurrentTime()
-        record.append_time.GetCurrentTime()
-        delivery = pb.Delivery(id=f"msg_{shard}_{offset}", record=record, shard=shard, attempt=attempt)
-        return Job(delivery, full_name(stream))
-
-    def _time_left(self) -> float | None:
-        """Returns how much longer the worker waits for the handler. Without a job timeout, there is no limit."""
-        return None if self._abandon_at is None else max(0, self._abandon_at - time.monotonic())
-
-
-class DeadLetter(Record):
-    """A job that was rejected or has no attempts left."""
-
-    def __init__(self, letter: pb.DeadLetter, stream: str = "") -> None:
-        super().__init__(letter.record, letter.shard, stream)
-        self.id, self.attempts = letter.id, letter.attempts
-        self.reason, _, self.traceback = letter.reason.partition(_TRACEBACK)
-
-
-def _describe(failure: BaseException) -> str:
-    """Returns the reason of a failed attempt. An unexpected error is followed by as many of its innermost calls as fit."""
-
-    def clip(text: str, size: int) -> str:
-        return text.encode(errors="replace")[:size].decode(errors="ignore")
-
-    if isinstance(failure, (Reject, RetryAfter)):
-        return clip(str(failure), _MAX_REASON)
-    frames = [f for f in traceback.walk_tb(failure.__traceback__) if not f[0].f_globals.get("__name__", "").startswith("varve.")]
-    if not frames:
-        return clip(repr(failure), _MAX_REASON)
-    calls = [clip(call.rstrip(), 250) + "\n" for call in traceback.StackSummary.extract(iter(frames)).format()]
-    head = clip(repr(failure), 350) + _TRACEBACK + calls.pop(0)  # The handler's own line is always kept.
-    cause = clip(f"Caused by {failure.__cause__!r}", 100) if failure.__cause__ else ""
-    gap = ""
-    while len((text := head + gap + "".join(calls) + cause).encode()) > _MAX_REASON:
-        gap, calls = "  ...\n", calls[1:]
-    return text
-
-
-Handler = Callable[[Job], Awaitable[object]]
-
-
-def check_handler(handler: Callable[[Job], object]) -> None:
-    """Refuses a function whose body does not run when it is called."""
-    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
-        raise TypeError("the handler is a generator function, so it would never run: remove its yield")
-
-
-def check_result(result: object) -> None:
-    """Fails a job whose handler has returned its work instead of doing it."""
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError("the handler returned a generator, which has not run: iterate over it in the handler")
-    if inspect.iscoroutine(result):
-        result.close()
-        raise TypeError("the handler returned a coroutine, which has not run: await it in the handler")
 
 
 class Queue:
@@ -168,56 +42,7 @@ class Queue:
             raise ValueError("concurrency must be at least 1")
         if len(name.encode()) > 128:
             raise ValueError("the worker's name must have at most 128 bytes")
-        name = name or f"{socket.gethostname()[:64]}-{os.getpid()}-{next(_worker_numbers)}"
-        stop = stop or asyncio.Event()
-        running: set[asyncio.Task[None]] = set()
-        receiving = asyncio.create_task(self._receive(handler, concurrency, stop, running, name))
-        try:
-            await asyncio.wait([receiving])
-            if running:
-                await asyncio.wait(running)
-            receiving.result()
-        finally:
-            await cancel(receiving, *running)
-
-    async def _receive(
-        self, handler: Handler, concurrency: int, stop: asyncio.Event, running: set[asyncio.Task[None]], name: str
-    ) -> None:
-        # The first request does not wait, or it would create the queue again if that is deleted meanwhile.
-        request = pb.ReceiveRequest(**self._names, worker=name)
-        abandoned: set[asyncio.Task[None]] = set()
-        warned = False
-        while not stop.is_set():
-            if len(abandoned) >= concurrency + _MAX_ABANDONED:
-                raise errors.Error(f"{len(abandoned)} handlers of {request.stream} hang after their timeout: restart the process")
-            if len(running) >= concurrency:
-                await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-                continue
-            request.max_records = min(concurrency - len(running), 1000)
-            try:
-                r = await self._transport.call("QueueService/Receive", request, pb.ReceiveResponse, "reads", wait=_RECEIVE_WAIT)
-            except errors.DeadlineExceeded:
-                if not request.incarnation and not warned:
-                    raise
-                continue
-            except errors.NotFound as error:
-                if request.incarnation:
-                    raise
-                if not warned:
-                    log.warning("the worker waits until its stream is created: %s", error)
-                warned = True
-                await asyncio.sleep(STREAM_POLL)
-                continue
-            request.incarnation = r.incarnation
-            request.must_exist = True
-            request.wait.FromTimedelta(timedelta(seconds=_RECEIVE_WAIT))
-            for i, delivery in enumerate(r.deliveries):
-                lease = _Lease(self._transport, self._names, delivery, name, first=i == 0)
-                task = asyncio.create_task(lease.release() if stop.is_set() else lease.run(handler, set(running), abandoned))
-                running.add(task)
-                task.add_done_callback(running.discard)
-                if delivery.alone:
-                    await asyncio.wait([task])
+        await Worker(self._transport, self._names, handler, concurrency, name).run(stop or asyncio.Event())
 
     async def configure(
         self,
@@ -435,121 +260,3 @@ class Queue:
         """Removes the URL and the secret. The queue and its jobs stay, for workers."""
         request = push_pb2.DeletePushRequest(**self._names)
         await self._transport.call("PushService/DeletePush", request, push_pb2.DeletePushResponse, "idempotent")
-
-
-class _Unstarted(Exception):
-    """The job goes back to the queue, at the cost of no attempt."""
-
-
-class _Lease:
-    """One attempt at a job."""
-
-    def __init__(self, transport: Transport, names: dict[str, Any], delivery: pb.Delivery, worker: str, first: bool) -> None:
-        self._transport, self._delivery, self._job = transport, delivery, Job(delivery, names["stream"])
-        self._names: dict[str, Any] = {**names, "receipts": [delivery.receipt]}
-        self._worker, self._length, self._received = worker, to_seconds(delivery.lease), time.monotonic()
-        self._settle_time = max(transport.timeout, min(self._length, _MAX_SETTLE))
-        # If the earlier jobs of a response block the event loop, the later ones go back before their leases expire.
-        self._start_by = math.inf if first else self._received + min(self._length / 10, 1)
-
-    async def run(self, handler: Handler, others: set[asyncio.Task[None]], abandoned: set[asyncio.Task[None]]) -> None:
-        async def handle() -> None:
-            if time.monotonic() > self._start_by:
-                raise _Unstarted
-            result: object = handler(self._job)
-            if inspect.isawaitable(result):
-                result = await result
-            check_result(result)
-
-        held, handled = asyncio.create_task(self._hold()), None
-        try:
-            if self._delivery.alone and others:  # The job may crash the process, which would cost the others an attempt.
-                await asyncio.wait(others, timeout=_ALONE_WAIT)
-            if held.done():
-                return await self.release(self._settle_time)
-            handled = asyncio.create_task(handle())
-            handled.add_done_callback(ignore_result)
-            timeout = to_seconds(self._delivery.job_timeout) or None
-            if timeout:
-                self._job._abandon_at = time.monotonic() + timeout + _GRACE
-            await asyncio.wait([handled, held], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-            if handled.done():
-                await self._settle(asyncio.CancelledError() if handled.cancelled() else handled.exception())
-                return
-            self._interrupt(handled)
-            if lost := held.done():
-                log.warning("the lease of offset %d in shard %d is lost", self._job.offset, self._job.shard)
-            else:
-                await self._settle(TimeoutError(f"the job took more than {timeout} s"))
-            await asyncio.wait([handled], timeout=self._job._time_left())
-            if lost and handled.done():  # After an outage, a new leader may still hold the job for this worker.
-                await self.release(self._settle_time)
-        except asyncio.CancelledError:
-            self._settle_time = 5
-            if handled and handled.done() and not handled.cancelled() and not self._job.cancelled.is_set():
-                await self._settle(handled.exception())
-                raise
-            if handled:
-                self._interrupt(handled)
-                await asyncio.wait([handled], timeout=self._job._time_left())
-            await self.release()
-            raise
-        finally:
-            left = self._job._time_left()
-            if handled and not handled.done() and left is not None and left < 0.1:  # A timer may fire a little early.
-                log.error("the handler of offset %d in shard %d hangs, and is abandoned", self._job.offset, self._job.shard)
-                abandoned.add(handled)
-                handled.add_done_callback(abandoned.discard)
-                handled = None
-            await cancel(held, handled)
-
-    def _interrupt(self, handled: asyncio.Task[None]) -> None:
-        self._job.cancelled.set()
-        handled.cancel()
-
-    async def _call(self, method: str, request: Message, timeout: float) -> None:
-        """A response has no content, because a call fails if its only receipt is refused."""
-        await self._transport.within(timeout).call(f"QueueService/{method}", request, Empty, "idempotent", lease=self._length)
-
-    async def release(self, timeout: float = 5) -> None:
-        with suppress(errors.Error):  # The lease then expires.
-            await self._call("Nack", pb.NackRequest(**self._names, release=True), timeout)
-
-    async def _hold(self) -> None:
-        """Extends the lease, and returns when it is lost."""
-        request = pb.ExtendRequest(**self._names, lease=self._delivery.lease, worker=self._worker)
-        began = self._received
-        with suppress(errors.Error):
-            while True:
-                await asyncio.sleep(began + self._length / 3 - time.monotonic())
-                left, began = began + self._length - time.monotonic(), time.monotonic()
-                await self._call("Extend", request, left)
-
-    async def _settle(self, failure: BaseException | None) -> None:
-        try:
-            if failure is None:
-                await self._call("Ack", pb.AckRequest(**self._names), self._settle_time)
-            elif isinstance(failure, _Unstarted):
-                await self.release(self._settle_time)
-            elif isinstance(failure, Reject):
-                await self._call("Reject", pb.RejectRequest(**self._names, reason=_describe(failure)), self._settle_time)
-            elif isinstance(failure, Postpone):
-                await self._postpone(failure.delay)
-            else:
-                await self._fail(failure)
-        except errors.Error as error:
-            log.warning("offset %d in shard %d may be delivered again: %s", self._job.offset, self._job.shard, error)
-
-    async def _fail(self, failure: BaseException) -> None:
-        job = self._job
-        if isinstance(failure, RetryAfter):
-            delay, use_backoff = failure.delay, False
-        else:
-            log.warning("attempt %d at offset %d in shard %d failed", job.attempt, job.offset, job.shard, exc_info=failure)
-            delay, use_backoff = min(60, 0.125 * 2 ** min(job.attempt, 10)), True
-        request = pb.NackRequest(**self._names, reason=_describe(failure), delay=to_duration(delay), use_backoff=use_backoff)
-        await self._call("Nack", request, self._settle_time)
-
-    async def _postpone(self, delay: Seconds) -> None:
-        request = pb.NackRequest(**self._names, delay=to_duration(delay), postpone=True)
-        await self._call("Nack", request, self._settle_time)

@@ -4,17 +4,19 @@ import json
 import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Literal
 from uuid import uuid4
 
 from varve import errors
-from varve._keys import Lane, attempt, shard_of
+from varve._batch import join
+from varve._keys import shard_of
 from varve._pages import paged
 from varve._transport import POLL, Transport
 from varve.aio.stream import Stream
 from varve.records import Key, Seconds, encode_value, to_bytes, to_duration
 from varve.v1 import table_pb2 as pb
-from varve.v1.error_pb2 import REASON_KEY_NOT_FOUND
+from varve.v1.error_pb2 import APPLIED_NO, APPLIED_UNKNOWN, REASON_KEY_NOT_FOUND, ErrorDetail
 
 Kind = Literal["put", "delete", "reset", "synced"]
 _KINDS: dict[int, Kind] = {
@@ -123,10 +125,10 @@ class Table:
             binding.table = info.incarnation, info.shards
         incarnation, shards = binding.table
         timeout = min(self._transport.timeout, 300)  # A request id counts for ten minutes.
-        lane = Lane(self.name, incarnation, shard_of(operation.key, shards), operation.kind, timeout)
+        lane = "keys", self.name, incarnation, shard_of(operation.key, shards), operation.kind, timeout
         deadline = time.monotonic() + timeout
 
-        result = await attempt(self._transport.within(timeout), lane, operation)
+        result = await join(self._transport, lane, partial(self._attempt, incarnation, timeout), operation, operation.ByteSize())
         if not result.HasField("error"):
             return result
         first = errors.from_detail(result.error)
@@ -139,6 +141,17 @@ class Table:
             if isinstance(error, errors.StreamDeleted):
                 binding.table = None
             raise
+
+    async def _attempt(self, incarnation: int, timeout: float, operations: list[pb.KeyOperation]) -> list[pb.KeyResult]:
+        """Sends a batch once. If the whole request fails, each result has a retryable error."""
+        request = pb.BatchKeysRequest(table=self.name, incarnation=incarnation, operations=operations)
+        transport = self._transport.within(timeout)
+        try:
+            response = await transport.call("TableService/BatchKeys", request, pb.BatchKeysResponse, "idempotent", retry=False)
+        except errors.Error as error:
+            detail = ErrorDetail(retryable=True, applied=APPLIED_UNKNOWN if error.may_have_applied else APPLIED_NO)
+            return [pb.KeyResult(error=detail)] * len(operations)
+        return list(response.results)
 
     async def _retry(self, operation: pb.KeyOperation, incarnation: int, timeout: float) -> pb.KeyResult:
         """Repeats an operation alone, so that it gets its own retries and its own error."""
