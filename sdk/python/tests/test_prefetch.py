@@ -82,3 +82,46 @@ def test_a_receipt_that_its_batch_refuses_is_sent_again(
     with working(queue, lambda job: runs.append(job.json()), concurrency=16):
         until(lambda: queue.info().backlog == 0)
     assert damaged and sorted(runs) == list(range(200))
+
+
+def test_a_queue_with_one_attempt_is_not_leased_ahead(
+    client: varve.Client, name: str, stream: varve.Stream, faults: Faults
+) -> None:
+    stream.append_many(map(varve.NewRecord, range(50)))
+    queue, asked = client.queue(name, "w"), set()
+    faults["Receive"] = lambda body: asked.add(pb.ReceiveRequest.FromString(body).max_records) or body
+    queue.configure(max_attempts=1)
+    with working(queue, lambda _: None):
+        until(lambda: queue.info().backlog == 0)
+    assert asked == {1}
+
+
+@pytest.mark.parametrize("cancelled_by", ["the application", "the end of the loop"])
+@pytest.mark.parametrize("last", [40, 41, 57])
+def test_a_cancelled_worker_settles_its_jobs(
+    client: varve.Client, address: str, name: str, stream: varve.Stream, cancelled_by: str, last: int
+) -> None:
+    stream.append_many(map(varve.NewRecord, range(200)))
+    queue, runs = client.queue(name, "w"), []
+    queue.configure(lease=600)
+
+    async def main() -> None:
+        reached = asyncio.Event()
+
+        async def handle(job: varve.Job) -> None:
+            runs.append(job.json())
+            if len(runs) == last:
+                reached.set()
+
+        worker = asyncio.create_task(varve.aio.connect(address).queue(name, "w").work(handle, concurrency=4))
+        await reached.wait()
+        if cancelled_by == "the application":
+            worker.cancel()
+            await asyncio.wait([worker])
+
+    asyncio.run(main())
+    assert queue.info().backlog == 200 - len(runs)
+    if cancelled_by == "the application":  # The end of the loop also cancels a Receive, whose leases must then expire.
+        with working(queue, lambda job: runs.append(job.json())):
+            until(lambda: queue.info().backlog == 0)
+        assert sorted(runs) == list(range(200))

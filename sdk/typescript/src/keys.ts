@@ -1,5 +1,5 @@
-/** Returns the shard of a key, as Kafka's default partitioner does with MurmurHash2. */
-export function shardOf(key: Uint8Array, shards: number): number {
+/** Returns a key's MurmurHash2, as Kafka's default partitioner does. The key's shard is this modulo the number of shards. */
+export function hashKey(key: Uint8Array): number {
   const factor = 0x5bd1e995;
   const wordAt = (start: number) => key.subarray(start, start + 4).reduceRight((word, byte) => (word << 8) | byte, 0);
   const whole = key.length - (key.length % 4);
@@ -10,5 +10,5 @@ export function shardOf(key: Uint8Array, shards: number): number {
   }
   if (whole < key.length) state = Math.imul(state ^ wordAt(whole), factor);
   state = Math.imul(state ^ (state >>> 13), factor);
-  return ((state ^ (state >>> 15)) & 0x7fffffff) % shards;
+  return (state ^ (state >>> 15)) & 0x7fffffff;
 }

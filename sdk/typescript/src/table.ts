@@ -4,7 +4,7 @@ import { Applied } from "./gen/varve/v1/error_pb.js";
 import {
   BatchKeysRequestSchema, type BatchKeysResponse, KeyOperationKind, type KeyOperationSchema, type KeyResult, KeyResultSchema, TableEventKind, TableService,
 } from "./gen/varve/v1/table_pb.js";
-import { shardOf } from "./keys.js";
+import { hashKey } from "./keys.js";
 import { known } from "./options.js";
 import { type Key, toBytes, toDuration, toText } from "./records.js";
 import { type CreateOptions, describe, Stream } from "./stream.js";
@@ -108,11 +108,14 @@ export class Table {
   }
 
   async #run(operation: Operation, options: CallOptions): Promise<KeyResult> {
+    // The caller may reuse its bytes after this. An operation that cannot be encoded fails here, without the others.
+    const encoded = toBinary(BatchKeysRequestSchema, create(BatchKeysRequestSchema, { operations: [operation] }));
+    const hash = hashKey(operation.key);
     const binding = this.transport.binding(this.name);
     const { incarnation, shards } = (binding.table ??= await describe(this.transport, this.name, options));
     const timeoutMs = Math.min(options.timeoutMs ?? this.transport.timeoutMs, 300_000); // A request id counts for ten minutes.
     const lane: Lane<Uint8Array, KeyResult> = {
-      name: `keys ${this.name} ${incarnation} ${shardOf(operation.key, shards)} ${operation.kind} ${timeoutMs}`,
+      name: `keys ${this.name} ${incarnation} ${hash % shards} ${operation.kind} ${timeoutMs}`,
       send: async (encoded, signal) => {
         const details = { encoded, signal, timeoutMs, retry: false };
         return (await this.transport.call(TableService.method.batchKeys, { table: this.name, incarnation }, "idempotent", details)).results;
@@ -121,14 +124,12 @@ export class Table {
     };
     const deadline = performance.now() + timeoutMs;
 
-    // An operation that cannot be encoded fails here, without the others.
-    const encoded = toBinary(BatchKeysRequestSchema, create(BatchKeysRequestSchema, { operations: [operation] }));
     const result = await this.transport.batches.join(lane, encoded, encoded.length, options.signal);
     if (!result.error) return result;
     const first = fromDetail(result.error);
     try {
       if (!result.error.retryable) throw first;
-      return await this.#retry(operation, incarnation, { ...options, timeoutMs: Math.max(deadline - performance.now(), 0) });
+      return await this.#retry(encoded, incarnation, operation.requestId ? "idempotent" : "reads", { ...options, timeoutMs: Math.max(deadline - performance.now(), 0) });
     } catch (error) {
       if (error instanceof VarveError) error.mayHaveApplied = Boolean(operation.requestId) && (first.mayHaveApplied || error.mayHaveApplied);
       if (hasCode(error, "stream_deleted")) binding.table = undefined;
@@ -137,12 +138,11 @@ export class Table {
   }
 
   /** Repeats an operation alone, so that it gets its own retries and its own error. */
-  async #retry(operation: Operation, incarnation: bigint, options: CallOptions): Promise<KeyResult> {
-    const request = { table: this.name, incarnation, operations: [operation] };
+  async #retry(encoded: Uint8Array, incarnation: bigint, effect: "idempotent" | "reads", options: CallOptions): Promise<KeyResult> {
+    const request = { table: this.name, incarnation };
     const check = ({ results: [{ error }] }: BatchKeysResponse) => {
       if (error) throw fromDetail(error);
     };
-    const effect = operation.requestId ? "idempotent" : "reads";
-    return (await this.transport.call(TableService.method.batchKeys, request, effect, { ...options, check })).results[0];
+    return (await this.transport.call(TableService.method.batchKeys, request, effect, { ...options, encoded: [encoded], check })).results[0];
   }
 }

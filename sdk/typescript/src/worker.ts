@@ -11,6 +11,8 @@ const receiveWaitMs = 2000; // A shutdown waits for the last Receive, because ab
 const maxReceive = 1000;
 /** How much work a worker leases ahead. Slower jobs are left to other workers. */
 const prefetchMs = 20;
+/** How often a worker with short jobs reads the queue's settings. */
+const settingsAgeMs = 60_000;
 let workers = 0;
 
 export function workerName(): string {
@@ -31,6 +33,9 @@ export class Worker {
   #incarnation?: bigint;
   /** How long a handler takes. It rises at once, and falls slowly. */
   #jobMs = Infinity;
+  /** Whether the queue gives a job another attempt after a crash. */
+  #retries = false;
+  #settingsDue = 0;
   #wake = () => {};
 
   constructor(
@@ -48,6 +53,7 @@ export class Worker {
         this.#incarnation ??= response?.incarnation;
         const unstarted = await this.#startAll(response?.deliveries ?? []);
         if (unstarted.length > 0) await release(transport, names, unstarted);
+        await this.#readSettings();
         await this.#awaitSlot(Infinity);
       }
     } finally {
@@ -56,17 +62,26 @@ export class Worker {
     }
   }
 
-  /** Returns how many jobs to lease now. */
-  #demand(): number {
-    const { concurrency } = this.options;
-    const ahead = this.#jobMs < prefetchMs ? (concurrency * prefetchMs) / this.#jobMs : 0;
-    return Math.floor(Math.min(concurrency - this.#slots.size + ahead, maxReceive));
+  /** Returns how many jobs to lease beyond the free slots. */
+  #ahead(): number {
+    if (!this.#retries || this.#jobMs >= prefetchMs) return 0;
+    return Math.floor(Math.min((this.options.concurrency * prefetchMs) / this.#jobMs, maxReceive));
+  }
+
+  /** With a single attempt, a crash would make dead letters of the jobs that were leased ahead. */
+  async #readSettings(): Promise<void> {
+    if (this.#jobMs >= prefetchMs || performance.now() < this.#settingsDue) return;
+    this.#settingsDue = performance.now() + settingsAgeMs;
+    const options = { timeoutMs: 3 * receiveWaitMs, retry: false, signal: this.options.signal };
+    const queue = await this.transport.call(QueueService.method.describeQueue, this.names, "reads", options).catch(() => undefined);
+    if (queue) this.#retries = (queue.settings?.maxAttempts ?? 0) > 1; // Otherwise the worker goes on with what it knows.
   }
 
   #receive(): Promise<ReceiveResponse> {
     // The first request does not wait, or it would create the queue again if that is deleted meanwhile.
     const mustExist = this.#incarnation !== undefined;
-    const request = { ...this.names, incarnation: this.#incarnation, mustExist, worker: this.options.name, maxRecords: this.#demand() };
+    const maxRecords = Math.min(this.options.concurrency - this.#slots.size + this.#ahead(), maxReceive);
+    const request = { ...this.names, incarnation: this.#incarnation, mustExist, worker: this.options.name, maxRecords };
     return this.transport.poll(QueueService.method.receive, request, { waitMs: mustExist ? receiveWaitMs : 0 }, (r) => r.deliveries.length === 0);
   }
 
@@ -106,8 +121,9 @@ export class Worker {
     const onReturn = (succeeded: boolean) => {
       const took = performance.now() - began;
       this.#jobMs = this.#jobMs === Infinity ? took : Math.max(took, 0.75 * this.#jobMs + 0.25 * took);
-      if (!succeeded || this.#jobMs >= prefetchMs) return;
-      this.#settling.add(task); // The acknowledgement would take longer than the job.
+      // The acknowledgement would take longer than the job. If too many are outstanding, the worker waits for them.
+      if (!succeeded || this.#settling.size >= 2 * this.#ahead()) return;
+      this.#settling.add(task);
       free();
     };
     this.#slots.delete(position);

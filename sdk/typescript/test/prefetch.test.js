@@ -67,3 +67,12 @@ test("the receipts of a batch that is lost are sent again", async (t) => {
   await until(() => isEmpty(queue));
   assert.deepEqual([runs, network.loses], [16, ""]);
 });
+
+test("a queue with one attempt is not leased ahead", async (t) => {
+  const { queue, network } = await withJobs(50);
+  await queue.configure({ maxAttempts: 1 });
+  const receives = [];
+  work(t, queue, () => receives.push(network.requests.Receive), 1);
+  await until(() => isEmpty(queue));
+  assert.deepEqual(receives, range(50).map((i) => i + 1));
+});

@@ -2,10 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { all, fixture, range } from "./setup.js";
 
-/** Returns a table whose client counts its batches, and can lose the answer to the next one. */
+/** Returns a table whose client counts its batches, and can refuse the next one or lose its answer. */
 async function countedTable(shards = 1) {
-  const network = { batches: 0, losesAnswer: false };
+  const network = { batches: 0, refuses: false, losesAnswer: false };
   const fetch = async (url, init) => {
+    if (network.refuses) {
+      network.refuses = false;
+      return new globalThis.Response("unavailable", { status: 503 });
+    }
     const response = await globalThis.fetch(url, init);
     if (!url.endsWith("/BatchKeys")) return response;
     network.batches++;
@@ -63,4 +67,15 @@ test("large values are divided among requests", async () => {
   assert.equal(network.batches, 20);
   const entries = await Promise.all(range(20).map((i) => table.get(String(i)))); // They exceed the size of one response.
   assert.deepEqual(entries.map((entry) => entry.value.length), range(20).map(() => value.length));
+});
+
+test("a caller can reuse its bytes while its call is retried", async () => {
+  const { table, network } = await countedTable(7);
+  network.refuses = true;
+  const [key, value] = [Uint8Array.of(1), Uint8Array.of(2)];
+  const stored = table.put(key, value);
+  key[0] = value[0] = 9;
+  await stored;
+  assert.deepEqual((await all(table.entries())).map((entry) => [...entry.keyBytes, ...entry.value]), [[1, 2]]);
+  assert.equal(network.refuses, false);
 });

@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -18,6 +18,7 @@ from varve.records import Seconds, to_duration, to_seconds
 from varve.v1 import queue_pb2 as pb
 
 _ALONE_WAIT = 60
+_MAX_RECEIPTS = 1000
 _GRACE = 2  # How long a handler keeps its slot after the job timeout.
 _MAX_SETTLE = 300  # A result is sent again for one lease, up to this long, even if the client's timeout is shorter.
 _STOP_SETTLE = 5  # The same after the worker was cancelled.
@@ -27,12 +28,31 @@ def _settle_time(transport: Transport, delivery: pb.Delivery) -> float:
     return max(transport.timeout, min(to_seconds(delivery.lease), _MAX_SETTLE))
 
 
+def _receipts(deliveries: Sequence[pb.Delivery]) -> Iterator[list[str]]:
+    """Yields the receipts for each request."""
+    for start in range(0, len(deliveries), _MAX_RECEIPTS):
+        yield [delivery.receipt for delivery in deliveries[start : start + _MAX_RECEIPTS]]
+
+
 async def release(transport: Transport, names: dict[str, Any], deliveries: Sequence[pb.Delivery], cancelled: bool) -> None:
     """Returns jobs to their queue at the cost of no attempt. If this fails, the leases expire."""
-    request = pb.NackRequest(**names, receipts=[delivery.receipt for delivery in deliveries], release=True)
-    transport = transport.within(_STOP_SETTLE if cancelled else _settle_time(transport, deliveries[0]))
-    with suppress(errors.Error):
-        await transport.call("QueueService/Nack", request, Empty, "idempotent", lease=to_seconds(deliveries[0].lease))
+    for receipts in _receipts(deliveries):
+        request = pb.NackRequest(**names, receipts=receipts, release=True)
+        limited = transport.within(_STOP_SETTLE if cancelled else _settle_time(transport, deliveries[0]))
+        with suppress(errors.Error):
+            await limited.call("QueueService/Nack", request, Empty, "idempotent", lease=to_seconds(deliveries[0].lease))
+
+
+async def acknowledge_late(transport: Transport, names: dict[str, Any], deliveries: Sequence[pb.Delivery]) -> None:
+    """Acknowledges the finished jobs of a worker that was cancelled."""
+    for receipts in _receipts(deliveries):
+        request = pb.AckRequest(**names, receipts=receipts)
+        try:
+            await transport.within(_STOP_SETTLE).call("QueueService/Ack", request, Empty, "idempotent")
+        except errors.OwnershipLost:  # An earlier request has arrived, or the leases have expired.
+            pass
+        except errors.Error as error:
+            log.warning("%d finished jobs may be delivered again: %s", len(receipts), error)
 
 
 class _Unstarted(Exception):
@@ -43,8 +63,9 @@ class Lease:
     """One attempt at a job."""
 
     def __init__(self, transport: Transport, names: dict[str, Any], delivery: pb.Delivery, worker: str, received: float) -> None:
-        self._transport, self._delivery, self._job = transport, delivery, Job(delivery, names["stream"])
+        self._transport, self.delivery, self._job = transport, delivery, Job(delivery, names["stream"])
         self._queue = names
+        self.started = self.succeeded = False  # These describe the handler.
         self._names: dict[str, Any] = {**names, "receipts": [delivery.receipt]}
         self._worker, self._length, self._received = worker, to_seconds(delivery.lease), received
         self._settle_time = _settle_time(transport, delivery)
@@ -62,10 +83,12 @@ class Lease:
         async def handle() -> None:
             if time.monotonic() > start_by:  # Earlier jobs have blocked the event loop.
                 raise _Unstarted
+            self.started = True
             result: object = handler(self._job)
             if inspect.isawaitable(result):
                 result = await result
             check_result(result)
+            self.succeeded = not self._job.cancelled.is_set()
 
         held, handled = asyncio.create_task(self._hold()), None
         try:
@@ -75,7 +98,7 @@ class Lease:
                 return await self._release()
             handled = asyncio.create_task(handle())
             handled.add_done_callback(ignore_result)
-            timeout = to_seconds(self._delivery.job_timeout) or None
+            timeout = to_seconds(self.delivery.job_timeout) or None
             if timeout:
                 self._job._abandon_at = time.monotonic() + timeout + _GRACE
             await asyncio.wait([handled, held], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
@@ -126,7 +149,7 @@ class Lease:
 
     async def _hold(self) -> None:
         """Extends the lease, and returns when it is lost."""
-        request = pb.ExtendRequest(**self._names, lease=self._delivery.lease, worker=self._worker)
+        request = pb.ExtendRequest(**self._names, lease=self.delivery.lease, worker=self._worker)
         began = self._received
         with suppress(errors.Error):
             while True:
@@ -150,7 +173,7 @@ class Lease:
             log.warning("offset %d in shard %d may be delivered again: %s", self._job.offset, self._job.shard, error)
 
     async def _acknowledge(self) -> None:
-        lane, receipt = ("acks", *self._queue.values(), self._length, self._settle_time), self._delivery.receipt
+        lane, receipt = ("acks", *self._queue.values(), self._length, self._settle_time), self.delivery.receipt
         if not await join(self._transport, lane, self._attempt_acks, receipt, len(receipt)):
             await self._call("Ack", pb.AckRequest(**self._names), self._settle_time)
 
