@@ -135,6 +135,9 @@ func (c *Core) CreateStream(ctx context.Context, r catalog.CreateStream, written
 		row, err = c.createOverExpired(ctx, r, written)
 		return err
 	})
+	if err == nil || errors.Is(err, meta.ErrExists) {
+		c.AnnounceDelete(ctx, r.Name)
+	}
 	if err == nil {
 		access.Note(ctx, "shards", row.Shards)
 		access.NoteSettings(ctx, StreamConfig{}, row.Config)
@@ -147,17 +150,21 @@ func (c *Core) CreateStream(ctx context.Context, r catalog.CreateStream, written
 
 // CreateMissing creates and charges a stream if its namespace allows that, and otherwise returns missing.
 func (c *Core) CreateMissing(ctx context.Context, n meta.StreamName, reading bool, missing error) (st Stream, err error) {
-	streams := c.Broker.Streams()
+	create := func() (err error) {
+		st, err = c.Broker.Streams().CreateOnUse(ctx, n, reading, missing)
+		if err == nil {
+			c.AnnounceDelete(ctx, n)
+		}
+		return err
+	}
 	if c.Quotas.Tenant(n.Namespace) == nil {
-		return streams.CreateOnUse(ctx, n, reading, missing)
+		err = create()
+		return st, err
 	}
 	if ns, nsErr := c.Catalog.Namespace(ctx, n.Namespace); nsErr == nil && (reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend) {
 		return st, missing
 	}
-	err = c.chargeCreation(ctx, n.Namespace, func() (err error) {
-		st, err = streams.CreateOnUse(ctx, n, reading, missing)
-		return err
-	})
+	err = c.chargeCreation(ctx, n.Namespace, create)
 	return st, err
 }
 

@@ -56,6 +56,7 @@ type Core struct {
 	drain     context.CancelFunc
 	responses *budget.Responses
 	series    series
+	announced announcements
 	cluster   func() string // The name of the cluster, which is formatted once.
 }
 
@@ -75,7 +76,7 @@ func New(o Options) *Core {
 	if o.Throttle <= 0 {
 		o.Throttle = defaultThrottle
 	}
-	c := &Core{Options: o, Retries: newRetryCounters(), responses: budget.NewResponses(o.Memory)}
+	c := &Core{Options: o, Retries: newRetryCounters(), responses: budget.NewResponses(o.Memory), announced: newAnnouncements()}
 	c.cluster = sync.OnceValue(o.Broker.ClusterName)
 	c.Draining, c.drain = context.WithCancel(context.Background())
 	return c

@@ -74,6 +74,18 @@ func (b *Broker) completeDelete(ctx context.Context, gone catalog.Deleted) (safe
 	return safe
 }
 
+// ApplyDelete applies the tombstone of a name now, without waiting for the watch of the catalog.
+func (b *Broker) ApplyDelete(ctx context.Context, n meta.StreamName) error {
+	t, err := b.opts.Catalog.Tombstones().Get(ctx, n)
+	if err != nil {
+		return err
+	}
+	if t.Through != 0 {
+		b.watch.bury(t)
+	}
+	return nil
+}
+
 // PurgeWhole has also removed what snapshots keep of a name's deleted streams.
 func (b *Broker) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 	defer b.purgeSoon()

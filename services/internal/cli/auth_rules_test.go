@@ -54,7 +54,7 @@ func callRules() [][2]string {
 		{"cluster:*", "CreateSnapshot DeleteSnapshot UndeleteStream ConfirmClock SetQuota"},
 		{"cluster:*", "RepairDamage ConfirmSettings AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats GetShardLoad GetBrokerJobs RunQueueOperation CallQueueShard GetQueueActivity StoreCopies AnnouncePurges GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats GetShardLoad GetBrokerJobs RunQueueOperation CallQueueShard GetQueueActivity StoreCopies AnnouncePurges ApplyDelete GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
 	}
 }
 

@@ -66,7 +66,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
 		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Quotas.Limits Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List Copies.Describe",
 		{Verb: access.Describe}:                              "Namespaces.List",
-		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas Stats.Load Queues.BrokerActivity Queues.AnnouncePurges Feeds.StoreCopies Feeds.ShardMissed Feeds.BrokerLag Feeds.SourceLag Feeds.LatestAppendTime Background.Own",
+		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas Stats.Load Queues.BrokerActivity Queues.AnnouncePurges Streams.ApplyDelete Feeds.StoreCopies Feeds.ShardMissed Feeds.BrokerLag Feeds.SourceLag Feeds.LatestAppendTime Background.Own",
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
 		{Verb: access.Self}:                                  "Tokens.Get Tokens.Revoke Tokens.IssueJWT",
 		{Verb: access.Recover}:                               "Tokens.ResetRoot",

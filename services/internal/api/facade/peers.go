@@ -24,6 +24,7 @@ type Peers interface {
 
 // Forwarder runs any operation on another broker; see [api.CallBroker].
 type Forwarder interface {
+	api.DeleteForwarder
 	recordapi.Forwarder
 	groupapi.Forwarder
 	queueapi.Forwarder

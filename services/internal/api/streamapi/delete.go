@@ -80,10 +80,25 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 func (s Streams) delete(ctx context.Context, n meta.StreamName, want meta.Incarnation) (Deleted, error) {
 	s.feeds.CopyBeforeDelete(ctx, n, want)
 	gone, safe, err := s.broker.Delete(ctx, n, want)
+	if err == nil || api.IsGone(err) { // An earlier attempt may have ended before its announcement.
+		s.core.AnnounceDelete(ctx, n)
+	}
 	if err != nil {
 		return Deleted{}, api.NameDeleted(n, want, err)
 	}
 	return Deleted{Incarnation: gone.Stream.Incarnation, Safe: safe}, nil
+}
+
+// ApplyDelete answers [api.Core.AnnounceDelete] of another broker.
+func (s Streams) ApplyDelete(ctx context.Context, by api.Caller, name string) error {
+	if err := s.core.RequireBroker(ctx, by); err != nil {
+		return err
+	}
+	n, err := meta.ParseStreamName(name)
+	if err != nil {
+		return err
+	}
+	return s.broker.ApplyDelete(ctx, n)
 }
 
 // purged is a purge that the catalog has recorded.
@@ -96,6 +111,9 @@ type purged struct {
 // tombstone of the name, folded returns the one in the bucket, or 0.
 func (s Streams) purge(ctx context.Context, n meta.StreamName, want meta.Incarnation, folded func() (meta.Incarnation, error)) (purged, error) {
 	gone, safe, err := s.broker.Purge(ctx, n, want)
+	if err == nil || api.IsGone(err) {
+		s.core.AnnounceDelete(ctx, n)
+	}
 	if api.IsGone(err) {
 		return s.purgeDeleted(ctx, n, want, folded, err)
 	}

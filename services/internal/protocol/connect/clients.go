@@ -30,6 +30,7 @@ type clients struct {
 
 	activityPeer    peerpb.ActivityPeerServiceClient
 	backgroundPeer  peerpb.BackgroundPeerServiceClient
+	deletePeer      peerpb.DeletePeerServiceClient
 	feedPeer        peerpb.FeedPeerServiceClient
 	groupPeer       peerpb.GroupPeerServiceClient
 	loadPeer        peerpb.LoadPeerServiceClient
@@ -58,6 +59,7 @@ func newClients() *clients {
 
 		activityPeer:    peerpb.NewActivityPeerServiceClient(transport, url, noGzip),
 		backgroundPeer:  peerpb.NewBackgroundPeerServiceClient(transport, url, noGzip),
+		deletePeer:      peerpb.NewDeletePeerServiceClient(transport, url, noGzip),
 		feedPeer:        peerpb.NewFeedPeerServiceClient(transport, url, noGzip),
 		groupPeer:       peerpb.NewGroupPeerServiceClient(transport, url, noGzip),
 		loadPeer:        peerpb.NewLoadPeerServiceClient(transport, url, noGzip),

@@ -128,8 +128,8 @@ func TestN12_ForwardedByABrokerThatIsLate(t *testing.T) {
 				t.Fatalf("%+v, %v", first, err)
 			}
 			led := c.Leader(old) == late
-			c.Delete(old)
-			id := c.Create("logs/app", 1)[0]
+			c.Nodes[0].Delete(old) // These two do not tell the other brokers.
+			id := c.Nodes[0].Create("logs/app")
 			time.Sleep(100 * time.Millisecond) // until the others have heard of the delete: before, a quorum has the old one
 			if round%2 == 1 {
 				c.Append(id, "new")
@@ -232,8 +232,8 @@ func TestN12_ALateBrokerLooksAtTheNameAgain(t *testing.T) {
 				if _, err := late.Broker.Streams().Get(c.Context(), old.Stream, 0); err != nil {
 					t.Fatal(err)
 				}
-				c.Delete(old)
-				c.Create(name, 1)
+				c.Nodes[0].Delete(old) // These two do not tell the other brokers.
+				c.Nodes[0].Create(name)
 				if err := ask(c.Context(), late.SDK()); err != nil {
 					t.Error(err)
 				}

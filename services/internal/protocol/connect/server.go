@@ -125,6 +125,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewQueueServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewJobServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewBacklogServiceHandler(&queueService{s}, options...))
+	mount(peerpb.NewDeletePeerServiceHandler(&catalogService{s}, options...))
 	mount(peerpb.NewPurgePeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewPushServiceHandler(&queueService{s}, options...))
 	mount(peerpb.NewQueuePeerServiceHandler(&queueService{s}, options...))

@@ -36,6 +36,7 @@ func notGenerated() map[string]string {
 		"v1.CaptureShardsRequest":       peers,
 		"v1.StampCommitsRequest":        peers,
 		"v1.AnnouncePurgesRequest":      peers,
+		"v1.ApplyDeleteRequest":         peers,
 		"v1.StoreCopiesRequest":         peers,
 		"v1.JoinTransactionRequest":     peers,
 		"v1.CallTransactionPeerRequest": peers,

@@ -295,8 +295,8 @@ func TestAFollowerThatHasMissedADeleteChoosesTheShardOfAKeyAgain(t *testing.T) {
 		for appendKey(key) != 1 {
 			key += "k"
 		}
-		c.Delete(old[0])
-		c.Create(forwardedStream, 1)
+		leader.Delete(old[0]) // These two do not tell the other brokers.
+		leader.Create(forwardedStream)
 		if got := appendKey(key); got != 0 {
 			t.Errorf("the record is in shard %d, want the only shard of the new stream", got)
 		}

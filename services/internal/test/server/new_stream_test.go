@@ -118,7 +118,8 @@ func TestN12_AStreamThatWasDeletedBeforeItsFirstAppendStaysDeleted(t *testing.T)
 		c.CreateNamespace(meta.DefaultNamespace)
 		late := c.Node("a")
 		putEmpty(late, "s")
-		sendToStream(c.Node("b"), http.MethodDelete, "s", "", http.StatusNoContent)
+		_, _, err := c.Node("b").Broker.Delete(c.Context(), meta.StreamName{Namespace: meta.DefaultNamespace, Name: "s"}, 0) // It tells no other broker.
+		c.Must(err)
 		sendToStream(late, http.MethodPost, "s", "one", http.StatusNotFound)
 		if held := late.Broker.HeldNames(); len(held) != 0 {
 			t.Errorf("streams with a replica = %v, want none", held)

@@ -1,0 +1,110 @@
+package server_test
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+)
+
+// lateMajority is a cluster with one stream, whose leader and one follower learn of changes in the catalog late.
+type lateMajority struct {
+	*nodetest.Cluster
+	old          meta.ShardID
+	prompt, late *nodetest.Node
+}
+
+const reusedStream = "default/chat/ada"
+
+func runLateMajority(t *testing.T, test func(*testing.T, *lateMajority)) {
+	options := nodetest.Options{Brokers: 3, Tune: nodetest.LateWatches("b", "", time.Second)}
+	nodetest.Run(t, options.With(nodetest.LateWatches("c", "", time.Second)), func(t *testing.T, c *nodetest.Cluster) {
+		_, err := c.Node("a").Catalog.Namespaces().Create(c.Context(), meta.DefaultNamespace, catalog.NamespaceConfig{CreateOnAppend: true}, "")
+		c.Must(err)
+		f := &lateMajority{Cluster: c, old: c.Node("a").Create(reusedStream), prompt: c.Node("a"), late: c.Node("c")}
+		c.Append(f.old, "old")
+		c.Lead(f.late, f.old)
+		c.Advance(10 * time.Second)
+		f.want(f.late, http.MethodPost, "older", http.StatusOK)
+		test(t, f)
+	})
+}
+
+// want sends a request, checks its status, and returns the body of the response. An append is its producer's first.
+func (f *lateMajority) want(via *nodetest.Node, method, body string, status int) string {
+	f.T.Helper()
+	header := http.Header{"Content-Type": {"text/plain"}}
+	if method == http.MethodPost {
+		header.Set("Producer-Id", "web")
+		header.Set("Producer-Epoch", "0")
+		header.Set("Producer-Seq", "0")
+	}
+	response, answer, err := via.Client.Do(f.Context(), method, "/v1/stream/"+reusedStream, header, []byte(body))
+	f.Must(err)
+	f.Must(response.Body.Close())
+	if response.StatusCode != status {
+		f.T.Fatalf("%s through %s = %d %q, want status %d", method, via.ID, response.StatusCode, answer, status)
+	}
+	return string(answer)
+}
+
+func TestNoBrokerServesAStreamAfterItsDeleteWasAnswered(t *testing.T) {
+	for name, remove := range map[string]func(*lateMajority){
+		"delete": func(f *lateMajority) { f.want(f.prompt, http.MethodDelete, "", http.StatusNoContent) },
+		"purge": func(f *lateMajority) {
+			_, err := f.prompt.Client.Catalog.DeleteStream(f.Context(), &varvev1.DeleteStreamRequest{Stream: reusedStream, Whole: true})
+			f.Must(err)
+		},
+		"repeated delete": func(f *lateMajority) {
+			f.prompt.Delete(f.old)
+			f.want(f.prompt, http.MethodDelete, "", http.StatusNotFound)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLateMajority(t, func(_ *testing.T, f *lateMajority) {
+				remove(f)
+				f.want(f.late, http.MethodGet, "", http.StatusNotFound)
+			})
+		})
+	}
+}
+
+func TestAnAppendAfterACreationReachesTheNewStream(t *testing.T) {
+	for name, create := range map[string]func(*lateMajority){
+		"creation": func(f *lateMajority) { f.want(f.prompt, http.MethodPut, "", http.StatusCreated) },
+		"creation that has lost a race": func(f *lateMajority) {
+			f.prompt.CreateWith(reusedStream, catalog.StreamConfig{ContentType: "text/plain"})
+			f.want(f.prompt, http.MethodPut, "", http.StatusOK)
+		},
+		"creation by an append": func(f *lateMajority) {
+			request := &varvev1.AppendRequest{Stream: reusedStream, Records: []*varvev1.Record{{Value: []byte{}}}}
+			_, err := f.prompt.Client.Streams.Append(f.Context(), request)
+			f.Must(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLateMajority(t, func(t *testing.T, f *lateMajority) {
+				f.prompt.Delete(f.old) // This is a delete that has not been answered yet.
+				create(f)
+				f.want(f.late, http.MethodPost, "new", http.StatusOK)
+				for _, n := range f.Nodes {
+					if got := f.want(n, http.MethodGet, "", http.StatusOK); got != "new" {
+						t.Errorf("the new stream holds %q through %s, want %q", got, n.ID, "new")
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestADeleteSucceedsWhileABrokerDoesNotAnswer(t *testing.T) {
+	runLateMajority(t, func(_ *testing.T, f *lateMajority) {
+		defer f.Cut(f.prompt, f.Node("b"))()
+		f.want(f.prompt, http.MethodDelete, "", http.StatusNoContent)
+		f.want(f.late, http.MethodGet, "", http.StatusNotFound)
+	})
+}
