@@ -117,6 +117,8 @@ var idle = map[string]bool{
 	"closed TCP streaming connection with remote peer":                                     true,
 	"failed to find remote peer in cluster":                                                true,
 	"setting up serving from embedded etcd failed.":                                        true,
+	"stopping insecure grpc server due to error":                                           true, // The member has closed its listener.
+	"stopped insecure grpc server due to error":                                            true,
 	"failed to get version":                                                                true,
 	"data-dir used by this member must be removed":                                         true, // said in our own words
 }
