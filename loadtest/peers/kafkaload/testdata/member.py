@@ -5,7 +5,7 @@ import sys
 import time
 from functools import partial
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
 
 def report(event: str, _: Consumer, partitions: list[TopicPartition]) -> None:
@@ -24,7 +24,11 @@ while True:
     while time.monotonic() < end:
         if (m := consumer.poll(0.1)) is None:
             continue
-        if m.error():
-            raise KafkaException(m.error())
+        if (error := m.error()) and error.code() == KafkaError.NOT_COORDINATOR:
+            # librdkafka reports this when the coordinator moves during all of its attempts to fetch the positions.
+            print(error, file=sys.stderr)
+            break
+        if error:
+            raise KafkaException(error)
         print("record", m.partition(), m.offset(), f'"{m.value().decode()}"', flush=True)
     consumer.close()
