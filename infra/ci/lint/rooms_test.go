@@ -265,7 +265,7 @@ var only = []struct {
 	{"github.com/minio/minio/", nil, "the server is a separate process, never a library"},
 	{"github.com/minio/minio-go/", []string{"infra", "loadtest", "tiering", "services/bench"}, "an independent client, for the stack and for checks"},
 	{"github.com/anishathalye/porcupine/", []string{"loadtest"}, "linearizability is judged from outside"},
-	{"github.com/twmb/franz-go/pkg/kgo/", []string{"loadtest/peers", "services/internal/cli/migrate", "services/internal/test/kafkasim"}, "the server needs only the messages, and only a move from Kafka needs the client"},
+	{"github.com/twmb/franz-go/pkg/kgo/", []string{"loadtest/peers", "loadtest/system/web", "services/internal/cli/migrate", "services/internal/test/kafkasim"}, "the server needs only the messages, and only a move from Kafka needs the client"},
 	{"github.com/hanwen/go-fuse/", []string{"infra/testkit/disk"}, "no running service needs it"},
 	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/node", "services/internal/test/nodetest", "services/internal/base/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
 }
