@@ -33,9 +33,13 @@ const mostIdle = 2300
 
 // heap is what stays reachable, in bytes: the least of some looks, as a checkpoint may
 // be under way.
-func heap() int64 {
+func heap() int64 { return heapAfter(func() {}) }
+
+// heapAfter is heap with a step before each look.
+func heapAfter(prepare func()) int64 {
 	least := int64(math.MaxInt64)
 	for range 5 {
+		prepare()
 		runtime.GC()
 		runtime.GC()
 		var m runtime.MemStats
@@ -111,7 +115,7 @@ func idleBytes(t testing.TB, streams int) (held, open int64) {
 		bytes, _ := n.Disk.Unsynced()
 		return bytes == 0
 	})
-	with = heap()
+	with = heapAfter(n.Broker.Streams().Clear) // A background job may read the streams again. Their rows expire after seconds.
 	if streams > 1 { // One stream may be written before the node has started all of its goroutines.
 		c.Eventually("idle streams have no goroutines", func() bool { return runtime.NumGoroutine() <= goroutines+8 })
 	}
