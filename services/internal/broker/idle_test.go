@@ -116,7 +116,7 @@ func idleBytes(t testing.TB, streams int) (held, open int64) {
 		return bytes == 0
 	})
 	with = heapAfter(n.Broker.Streams().Clear) // A background job may read the streams again. Their rows expire after seconds.
-	if streams > 1 { // One stream may be written before the node has started all of its goroutines.
+	if streams > 1 {                           // One stream may be written before the node has started all of its goroutines.
 		c.Eventually("idle streams have no goroutines", func() bool { return runtime.NumGoroutine() <= goroutines+8 })
 	}
 	n.Kill()
