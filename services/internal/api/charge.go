@@ -135,10 +135,11 @@ func (c *Core) CreateStream(ctx context.Context, r catalog.CreateStream, written
 		row, err = c.createOverExpired(ctx, r, written)
 		return err
 	})
-	if err == nil || errors.Is(err, meta.ErrExists) {
-		c.AnnounceDelete(ctx, r.Name)
+	if errors.Is(err, meta.ErrExists) {
+		c.AnnounceDelete(ctx, r.Name) // The creation that came first may not have been answered yet.
 	}
 	if err == nil {
+		c.AnnounceSuccessor(ctx, r.Name)
 		access.Note(ctx, "shards", row.Shards)
 		access.NoteSettings(ctx, StreamConfig{}, row.Config)
 		if r.Journaled {
@@ -153,7 +154,7 @@ func (c *Core) CreateMissing(ctx context.Context, n meta.StreamName, reading boo
 	create := func() (err error) {
 		st, err = c.Broker.Streams().CreateOnUse(ctx, n, reading, missing)
 		if err == nil {
-			c.AnnounceDelete(ctx, n)
+			c.AnnounceSuccessor(ctx, n)
 		}
 		return err
 	}

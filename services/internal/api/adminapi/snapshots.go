@@ -169,7 +169,7 @@ func (s Snapshots) Undelete(ctx context.Context, by api.Caller, r UndeleteReques
 	if err != nil || !out.Done {
 		return out, err
 	}
-	s.core.AnnounceDelete(ctx, u.As)
+	s.core.AnnounceSuccessor(ctx, u.As)
 	s.broker.Journal().Save(ctx) // If that fails, the copy's manifests still describe it.
 	if u.Replace && s.broker.SecureDeleted(ctx, u.As) != nil {
 		return out, api.Unrecorded("stream " + u.As.String() + " is replaced")

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -21,28 +23,45 @@ type lateMajority struct {
 const reusedStream = "default/chat/ada"
 
 func runLateMajority(t *testing.T, test func(*testing.T, *lateMajority)) {
-	options := nodetest.Options{Brokers: 3, Tune: nodetest.LateWatches("b", "", time.Second)}
-	nodetest.Run(t, options.With(nodetest.LateWatches("c", "", time.Second)), func(t *testing.T, c *nodetest.Cluster) {
-		_, err := c.Node("a").Catalog.Namespaces().Create(c.Context(), meta.DefaultNamespace, catalog.NamespaceConfig{CreateOnAppend: true}, "")
-		c.Must(err)
+	runLateMajorityBy(t, time.Second, test)
+}
+
+func runLateMajorityBy(t *testing.T, delay time.Duration, test func(*testing.T, *lateMajority)) {
+	options := nodetest.Options{Brokers: 3, Tune: nodetest.LateWatches("b", "", delay)}
+	nodetest.Run(t, options.With(nodetest.LateWatches("c", "", delay)), func(t *testing.T, c *nodetest.Cluster) {
 		f := &lateMajority{Cluster: c, old: c.Node("a").Create(reusedStream), prompt: c.Node("a"), late: c.Node("c")}
 		c.Append(f.old, "old")
 		c.Lead(f.late, f.old)
 		c.Advance(10 * time.Second)
-		f.want(f.late, http.MethodPost, "older", http.StatusOK)
+		f.wantWith(f.late, http.MethodPost, firstOfProducer(), "older", http.StatusOK)
 		test(t, f)
 	})
 }
 
-// want sends a request, checks its status, and returns the body of the response. An append is its producer's first.
+// firstOfProducer returns the headers of a producer's first append.
+func firstOfProducer() http.Header {
+	return http.Header{"Producer-Id": {"web"}, "Producer-Epoch": {"0"}, "Producer-Seq": {"0"}}
+}
+
+// want sends a request, checks its status, and returns the body of the response.
 func (f *lateMajority) want(via *nodetest.Node, method, body string, status int) string {
 	f.T.Helper()
-	header := http.Header{"Content-Type": {"text/plain"}}
-	if method == http.MethodPost {
-		header.Set("Producer-Id", "web")
-		header.Set("Producer-Epoch", "0")
-		header.Set("Producer-Seq", "0")
+	return f.wantWith(via, method, http.Header{}, body, status)
+}
+
+// wantEverywhere checks the content of the stream through every broker.
+func (f *lateMajority) wantEverywhere(want string) {
+	f.T.Helper()
+	for _, n := range f.Nodes {
+		if got := f.want(n, http.MethodGet, "", http.StatusOK); got != want {
+			f.T.Errorf("the new stream holds %q through %s, want %q", got, n.ID, want)
+		}
 	}
+}
+
+func (f *lateMajority) wantWith(via *nodetest.Node, method string, header http.Header, body string, status int) string {
+	f.T.Helper()
+	header.Set("Content-Type", "text/plain")
 	response, answer, err := via.Client.Do(f.Context(), method, "/v1/stream/"+reusedStream, header, []byte(body))
 	f.Must(err)
 	f.Must(response.Body.Close())
@@ -80,22 +99,19 @@ func TestAnAppendAfterACreationReachesTheNewStream(t *testing.T) {
 			f.prompt.CreateWith(reusedStream, catalog.StreamConfig{ContentType: "text/plain"})
 			f.want(f.prompt, http.MethodPut, "", http.StatusOK)
 		},
-		"creation by an append": func(f *lateMajority) {
-			request := &varvev1.AppendRequest{Stream: reusedStream, Records: []*varvev1.Record{{Value: []byte{}}}}
-			_, err := f.prompt.Client.Streams.Append(f.Context(), request)
+		"creation by a read": func(f *lateMajority) {
+			_, err := f.prompt.Catalog.Namespaces().Update(f.Context(), meta.DefaultNamespace, catalog.NamespaceConfig{CreateOnRead: true}, 0)
+			f.Must(err)
+			_, err = f.prompt.Client.Streams.Read(f.Context(), &varvev1.ReadRequest{Stream: reusedStream})
 			f.Must(err)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runLateMajority(t, func(t *testing.T, f *lateMajority) {
+			runLateMajority(t, func(_ *testing.T, f *lateMajority) {
 				f.prompt.Delete(f.old) // This is a delete that has not been answered yet.
 				create(f)
-				f.want(f.late, http.MethodPost, "new", http.StatusOK)
-				for _, n := range f.Nodes {
-					if got := f.want(n, http.MethodGet, "", http.StatusOK); got != "new" {
-						t.Errorf("the new stream holds %q through %s, want %q", got, n.ID, "new")
-					}
-				}
+				f.want(f.late, http.MethodPost, "new", http.StatusNoContent)
+				f.wantEverywhere("new")
 			})
 		})
 	}
@@ -106,5 +122,51 @@ func TestADeleteSucceedsWhileABrokerDoesNotAnswer(t *testing.T) {
 		defer f.Cut(f.prompt, f.Node("b"))()
 		f.want(f.prompt, http.MethodDelete, "", http.StatusNoContent)
 		f.want(f.late, http.MethodGet, "", http.StatusNotFound)
+	})
+}
+
+func TestACreationAsksTheBrokersThatHaveNotConfirmedTheDelete(t *testing.T) {
+	runLateMajorityBy(t, 3*time.Second, func(_ *testing.T, f *lateMajority) {
+		heal := f.prompt.Isolate()
+		f.want(f.prompt, http.MethodDelete, "", http.StatusNoContent)
+		heal()
+		f.want(f.prompt, http.MethodPut, "", http.StatusCreated)
+		f.want(f.late, http.MethodPost, "new", http.StatusNoContent)
+		f.wantEverywhere("new")
+	})
+}
+
+func TestALeaderThatHasMissedADeleteTakesNoAppendForADuplicate(t *testing.T) {
+	for name, appendFirst := range map[string]func(*lateMajority){
+		"HTTP": func(f *lateMajority) { f.wantWith(f.late, http.MethodPost, firstOfProducer(), "new", http.StatusOK) },
+		"API": func(f *lateMajority) {
+			request := &varvev1.AppendRequest{Stream: reusedStream, Writer: &varvev1.Writer{Id: []byte("web")}, Records: []*varvev1.Record{{Value: []byte("new")}}}
+			_, err := f.late.Client.Streams.Append(f.Context(), request)
+			f.Must(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLateMajority(t, func(_ *testing.T, f *lateMajority) {
+				f.prompt.Delete(f.old) // Neither call tells the other brokers.
+				f.prompt.CreateWith(reusedStream, catalog.StreamConfig{ContentType: "text/plain"})
+				appendFirst(f)
+				f.Advance(2 * time.Second)
+				f.wantEverywhere("new")
+			})
+		})
+	}
+}
+
+func TestADuplicateIsAcknowledgedOnlyWithTheCatalog(t *testing.T) {
+	runLateMajority(t, func(t *testing.T, f *lateMajority) {
+		request := &varvev1.AppendRequest{Stream: reusedStream, Writer: &varvev1.Writer{Id: []byte("web")}, Records: []*varvev1.Record{{Value: []byte("older")}}}
+		heal := f.late.CutCatalog()
+		_, err := f.late.Client.Streams.Append(f.Context(), request)
+		heal()
+		if connect.CodeOf(err) != connect.CodeUnavailable {
+			t.Fatalf("a duplicate without the catalog = %v, want unavailable", err)
+		}
+		f.wantWith(f.late, http.MethodPost, firstOfProducer(), "older", http.StatusNoContent)
+		f.Holds(f.old, "old", "older")
 	})
 }
