@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/loadtest/check/kafkacheck"
@@ -51,6 +52,9 @@ func (c *Cluster) startKafkaLoad(ctx context.Context, scenario string, seed uint
 	k.process = exec.CommandContext(ctx, program,
 		"-brokers", c.KafkaServers, "-topic", topic, "-partitions", fmt.Sprint(kafkaPartitions), "-seed", fmt.Sprint(seed),
 		fmt.Sprint("-incremental=", c.incremental))
+	// An interrupt must also end the program's own children. The Java client would otherwise retry for ever.
+	k.process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	k.process.Cancel = func() error { return syscall.Kill(-k.process.Process.Pid, syscall.SIGKILL) }
 	if err := k.start(); err != nil {
 		return nil, fmt.Errorf("starting the Kafka clients: %w", err)
 	}
