@@ -49,6 +49,7 @@ type cache struct {
 	account Account // Nil if the log has no cache.
 	bytes   int64
 	byUse   list.List // Of *block, the least recently used first.
+	misses  recentMisses
 }
 
 // append adds the entry that has just become the last one of a shard.

@@ -104,9 +104,9 @@ func (l *Log) rewritten(n ShardNumber, rewrites uint32) bool {
 	return s == nil || s.rewrites != rewrites
 }
 
-// cacheRead adds the leading small entries of a read to the cache, unless the shard has lost them since it began.
+// cacheRead adds the leading small entries of a repeated read to the cache, unless the shard has lost them since it began.
 func (l *Log) cacheRead(n ShardNumber, entries []entry.Entry, rewrites uint32) {
-	runs := encodeRuns(entries[:l.scattered(n, entries)])
+	runs := encodeRuns(l.admitted(n, entries))
 	if len(runs) == 0 {
 		return
 	}
@@ -123,15 +123,32 @@ func (l *Log) cacheRead(n ShardNumber, entries []entry.Entry, rewrites uint32) {
 	}
 }
 
-// scattered returns how many of the leading entries are worth caching. Each lies in a small extent, and is
-// not cached yet. A large extent is read with one system call anyway.
-func (l *Log) scattered(n ShardNumber, entries []entry.Entry) int {
+// admitted returns the leading entries of a read that are worth caching.
+func (l *Log) admitted(n ShardNumber, entries []entry.Entry) []entry.Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.index.byNumber[n]
 	if s == nil {
-		return 0
+		return nil
 	}
+	entries = entries[:s.scattered(entries)]
+	if len(entries) == 0 {
+		return nil
+	}
+	bytes := 0
+	for i := range entries {
+		bytes += entries[i].Size()
+	}
+	c := &l.index.cache
+	if !c.misses.repeats(miss{n, entries[0].LSN}, bytes, c.account.Allowance()) {
+		return nil
+	}
+	return entries
+}
+
+// scattered returns how many of the leading entries lie in small extents, and are not cached yet.
+// A large extent is read with one system call anyway.
+func (s *shard) scattered(entries []entry.Entry) int {
 	first := entries[0].LSN
 	limit := first + meta.LSN(len(entries))
 	if i := s.findBlock(first); i < len(s.cached) {

@@ -72,15 +72,38 @@ func TestBlocksGrowWithTheirShard(t *testing.T) {
 	}
 }
 
-func TestTheSecondReadOfScatteredEntriesNeedsNoFile(t *testing.T) {
+func TestTheThirdReadOfScatteredEntriesNeedsNoFile(t *testing.T) {
 	r, _ := openCached(t, 1<<20)
 	n := r.interleave(200)
 	r = r.reopen(true)
 	if !r.readWhole(n, 200) {
 		t.Fatal("the first read after a start used no file, want the files")
 	}
+	r.readWhole(n, 200)
 	if r.readWhole(n, 200) {
-		t.Error("the second read used the files, want only the cache")
+		t.Error("the third read used the files, want only the cache")
+	}
+}
+
+func TestScansOfMoreThanTheCacheHoldsLeaveItAlone(t *testing.T) {
+	r, account := openCached(t, 64<<10)
+	var shards []ShardNumber
+	for i := range 8 {
+		shards = append(shards, r.bind(i))
+	}
+	for range 100 {
+		for _, n := range shards {
+			r.add(n, 1, 200)
+		}
+	}
+	r.log.ShrinkCache(0)
+	for range 3 {
+		for _, n := range shards {
+			r.readWhole(n, 100)
+		}
+	}
+	if used := account.used.Load(); used != 0 {
+		t.Errorf("the cache is charged %d bytes after the scans, want 0", used)
 	}
 }
 
@@ -129,6 +152,7 @@ func TestAReadDoesNotCacheEntriesThatWereReplacedMeanwhile(t *testing.T) {
 	r, _ := openCached(t, 1<<20)
 	n := r.interleave(10)
 	r.log.ShrinkCache(0)
+	r.readWhole(n, 10) // Only a repeated read fills the cache.
 	replacement := entryAt(10, []byte("replacement"))
 	_, err := r.log.ReadOn(n, 1, 1<<20, &Cursor{Cache: true, Room: func(size int) []byte {
 		r.must(r.write(n, Record{Kind: Truncate, LSN: 9}, Record{Kind: Entry, Entry: replacement}))

@@ -116,7 +116,7 @@ type Cursor struct {
 	// WholeExtents ends a read before an extent that fits only in part, unless that is its first.
 	// The result may be up to 128 KiB shorter, but a sequential reader reads no byte twice.
 	WholeExtents bool
-	// Cache keeps the scattered entries that are read from the files, for other readers.
+	// Cache keeps the scattered entries that are read from the files repeatedly, for other readers.
 	Cache bool
 
 	lsn meta.LSN // the last entry that was returned
