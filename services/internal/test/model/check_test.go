@@ -270,14 +270,16 @@ func (r *run) checkQueue(s *stream, name string) {
 	// The lag does not read the backlog, so it follows a trim among delayed jobs only once the queue has counted them.
 	for began := time.Now(); ; time.Sleep(time.Second) {
 		var lag uint64
-		for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
+		progress := call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name})
+		for _, sh := range progress.GetShards() {
 			lag += sh.GetLag()
 		}
 		if fits(lag) {
 			break
 		}
 		if time.Since(began) > 10*time.Second {
-			fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
+			fail("queue %s of %s has a lag of %d and a backlog of %d, want %d jobs and at most %d aborted records: {%v} {%v}",
+				name, s.name, lag, backlog, len(q.jobs), s.aborted(), progress, got)
 		}
 	}
 	r.checkDeadLetters(s, name)

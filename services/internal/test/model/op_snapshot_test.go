@@ -25,6 +25,9 @@ func (r *run) uncheckedSnapshot(damaged bool) string {
 		r.dropSnapshot(r.choose(ids))
 	}
 	r.say("take a snapshot")
+	// The simulated clock may not have moved since the last commit. A restore cannot tell that a commit
+	// of the same microsecond came before the snapshot, and would set it back.
+	time.Sleep(time.Microsecond)
 	id := call[v1.CreateSnapshotResponse](r, &v1.CreateSnapshotRequest{}).GetSnapshot().GetId()
 	r.log[len(r.log)-1] = "take snapshot " + id
 	var taken *v1.Snapshot
