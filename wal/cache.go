@@ -145,4 +145,5 @@ func (l *Log) ShrinkCache(bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.index.cache.shrink(bytes)
+	l.index.cache.misses = recentMisses{}
 }

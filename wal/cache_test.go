@@ -156,7 +156,9 @@ func TestAReadDoesNotCacheEntriesThatWereReplacedMeanwhile(t *testing.T) {
 	replacement := entryAt(10, []byte("replacement"))
 	_, err := r.log.ReadOn(n, 1, 1<<20, &Cursor{Cache: true, Room: func(size int) []byte {
 		r.must(r.write(n, Record{Kind: Truncate, LSN: 9}, Record{Kind: Entry, Entry: replacement}))
-		r.log.ShrinkCache(0)
+		r.log.mu.Lock()
+		defer r.log.mu.Unlock()
+		r.log.index.cache.shrink(0) // ShrinkCache would also forget the first read.
 		return make([]byte, size)
 	}})
 	r.must(err)
@@ -176,7 +178,10 @@ func TestTheCacheAnswersAsTheFilesDo(t *testing.T) {
 			r.changeAtRandom(random, n)
 			start, end := r.log.Bounds(n)
 			from := start - 1 + meta.LSN(random.IntN(int(end-start)+3))
-			r.compareRead(n, from, 1<<random.IntN(17))
+			most := 1 << random.IntN(17)
+			for range 3 { // The second read fills the cache, and the third uses that.
+				r.compareRead(n, from, most)
+			}
 			if used := account.used.Load(); used > account.allowance {
 				t.Fatalf("seed %d: the cache holds %d bytes, want at most %d", seed, used, account.allowance)
 			}
