@@ -16,8 +16,20 @@ type answer struct {
 	Body   string
 }
 
-// request sends "METHOD PATH [Header:value]... [< BODY]" to the first server.
-func (c cli) request(ctx context.Context, line string) (answer, error) {
+// request sends "METHOD PATH [Header:value]... [< BODY]" to the first server. As a client would, it
+// repeats a request that is answered with 503, for example because its shard is entering hibernation.
+func (c cli) request(ctx context.Context, line string) (a answer, err error) {
+	unavailable := eventually(ctx, func() error {
+		a, err = c.requestOnce(ctx, line)
+		if a.Status == http.StatusServiceUnavailable {
+			return fmt.Errorf("%s: status %d\n%s", line, a.Status, a.Body)
+		}
+		return nil
+	})
+	return a, errors.Join(err, unavailable)
+}
+
+func (c cli) requestOnce(ctx context.Context, line string) (answer, error) {
 	line, body, _ := strings.Cut(line, " < ")
 	words := strings.Fields(line)
 	address, _, _ := strings.Cut(c.servers, ",")
