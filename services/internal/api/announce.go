@@ -2,17 +2,20 @@ package api
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
+	"github.com/varve-io/varve/services/internal/cluster/membership"
 )
 
 const (
 	// announceWait bounds the wait for a broker that does not answer. It learns of the delete from the catalog.
 	announceWait = 2 * time.Second
-	// skipSilent is for how long deletes leave such a broker out, so that it does not delay each of many.
+	// skipSilent is for how long such a broker is left out, so that it does not delay each of many deletes.
 	skipSilent = 5 * time.Second
 	// announceAttempts allows for a connection that has broken while it was idle.
 	announceAttempts = 2
@@ -36,57 +39,62 @@ func newAnnouncements() announcements {
 	}
 }
 
-func (a announcements) isSilent(id meta.BrokerID) bool {
-	_, silent := a.silent.Get(id)
-	return silent
-}
-
 // AnnounceDelete waits until the registered brokers have applied the tombstone of a name, if it has one. Their watches
 // of the catalog lag, and until then they would serve the deleted stream. Call it before answering a delete.
 func (c *Core) AnnounceDelete(ctx context.Context, n meta.StreamName) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), announceWait)
-	defer cancel()
-	c.announce(ctx, n, c.announced.isSilent)
+	c.announce(ctx, n)
 }
 
-// AnnounceSuccessor is [Core.AnnounceDelete] for a creation. The earlier stream may have expired, or its delete may
-// still be running. A client is about to use the name again, so it leaves no broker out. If one refuses the call,
-// that broker gets the rest of announceWait to see the delete in the catalog.
+// AnnounceSuccessor is [Core.AnnounceDelete] for a creation, also for one that finds the stream. The earlier stream may
+// have expired, or its delete may still be running.
+//
+// One broker that has not confirmed gets no quorum for the deleted stream, but several may be one. After a lease, they
+// have seen the delete in the catalog, or have stopped leading because they cannot reach it.
 func (c *Core) AnnounceSuccessor(ctx context.Context, n meta.StreamName) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), announceWait)
-	defer cancel()
-	if !c.announce(ctx, n, func(meta.BrokerID) bool { return false }) {
-		<-ctx.Done()
+	leaseEnds := time.Now().Add(c.Broker.Registry().Lease() + membership.RenewInterval)
+	t, unconfirmed := c.announce(ctx, n)
+	if unconfirmed <= 1 {
+		return
+	}
+	if job.Sleep(ctx, time.Until(leaseEnds)) {
+		c.announced.done.Put(t, struct{}{})
 	}
 }
 
-// announce reports whether the name has no tombstone, or every broker has applied it.
-func (c *Core) announce(ctx context.Context, n meta.StreamName, skip func(meta.BrokerID) bool) bool {
+// announce returns the tombstone of a name, and the number of brokers that may not have applied it.
+func (c *Core) announce(ctx context.Context, n meta.StreamName) (t meta.Tombstone, unconfirmed int) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), announceWait)
+	defer cancel()
+	brokers := c.Broker.Registry().All()
 	t, err := c.Catalog.Tombstones().Get(catalog.Recent(ctx), n) // The caller has just read or written it.
 	if err != nil {
-		return false
+		return meta.Tombstone{}, len(brokers)
 	}
 	if _, done := c.announced.done.Get(t); done || t.Through == 0 {
-		return true
+		return t, 0
 	}
-	brokers := c.Broker.Registry().All()
+	var failed atomic.Int64
 	_, err = InParallel(len(brokers), func(i int) (struct{}, error) {
-		if skip(brokers[i].ID) {
-			return struct{}{}, ErrNotDelivered
+		err := c.announceTo(ctx, brokers[i].ID, n)
+		if err != nil {
+			failed.Add(1)
 		}
-		return struct{}{}, c.announceTo(ctx, brokers[i].ID, n)
+		return struct{}{}, err
 	})
 	if err != nil { // That broker has failed, or runs a release without this call.
 		c.Logger.Debug("a broker has not confirmed a delete", "stream", n.String(), "error", err)
-		return false
+		return t, int(failed.Load())
 	}
 	c.announced.done.Put(t, struct{}{})
-	return true
+	return t, 0
 }
 
 func (c *Core) announceTo(ctx context.Context, id meta.BrokerID, n meta.StreamName) (err error) {
 	if id == c.Self().Broker {
 		return c.Broker.ApplyDelete(ctx, n)
+	}
+	if _, silent := c.announced.silent.Get(id); silent {
+		return ErrNotDelivered
 	}
 	hop := c.HopTo(c.BrokerCaller(), id)
 	for range announceAttempts {

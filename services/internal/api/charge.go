@@ -135,11 +135,10 @@ func (c *Core) CreateStream(ctx context.Context, r catalog.CreateStream, written
 		row, err = c.createOverExpired(ctx, r, written)
 		return err
 	})
-	if errors.Is(err, meta.ErrExists) {
-		c.AnnounceDelete(ctx, r.Name) // The creation that came first may not have been answered yet.
+	if err == nil || errors.Is(err, meta.ErrExists) { // The creation that came first may not have been answered.
+		c.AnnounceSuccessor(ctx, r.Name)
 	}
 	if err == nil {
-		c.AnnounceSuccessor(ctx, r.Name)
 		access.Note(ctx, "shards", row.Shards)
 		access.NoteSettings(ctx, StreamConfig{}, row.Config)
 		if r.Journaled {

@@ -16,7 +16,8 @@ import (
 // Every batch enters a shard here. Append waits as [Admission] allows.
 //
 // If Append returns an error, nothing was applied and done is not called. Otherwise done is called
-// once with the outcome, in the order of the calls. It runs under the shard's lock and must not block.
+// once with the outcome. Stored batches are answered in the order of the calls, but a refusal or a duplicate
+// may be overtaken. Done runs under the shard's lock and must not block.
 func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done func(Result, error)) error {
 	// 1. Refuse a batch that can never fit.
 	if err := b.checkBatchSize(id, int64(len(a.Batch))); err != nil {

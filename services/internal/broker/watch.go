@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -218,10 +219,24 @@ func (w *catalogWatch) bury(t meta.Tombstone) {
 func (s *shard) bury(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.refuseDuplicates(why)
 	s.finish(why)
 	s.keepData = false
 	if !s.forget() {
 		s.b.busy.add(&s.b.busy.buried, s)
+	}
+}
+
+// refuseDuplicates answers the waiting duplicates as not applied, so that a request by name goes on to the
+// stream that has the name now. s.mu is held.
+func (s *shard) refuseDuplicates(why error) {
+	if s.awake == nil {
+		return
+	}
+	for _, id := range s.awake.WaitingDuplicates() {
+		if done := s.wait.take(id); done != nil {
+			done(replica.Answer{ID: id, Err: why, Applied: replica.AppliedNo})
+		}
 	}
 }
 

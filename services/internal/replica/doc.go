@@ -101,6 +101,7 @@
 // epoch's close, since the shard may have woken elsewhere. Refusals that depend
 // on nothing in the log (a malformed batch, no leader) leave at once. When a tenure
 // ends, everything that waits is answered: unknown for what stands in the log.
+// A duplicate also needs a round, which begins once its first copy is committed (duplicate.go).
 //
 // # The client table
 //

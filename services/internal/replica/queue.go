@@ -106,11 +106,11 @@ func (r *Replica) release() {
 	}
 	for w := r.committing.first(); w != nil && w.lsn <= at; w = r.committing.first() {
 		done := r.committing.pop()
-		if done.archive && !r.archived(&done) {
-			r.archiving = append(r.archiving, done)
+		if done.stored && len(r.peers) > 1 {
+			r.confirmDuplicate(done)
 			continue
 		}
-		r.deliver(done.answer)
+		r.deliverWhenArchived(done)
 	}
 	r.releaseConfirmed(at)
 	if len(r.archiving) > 0 && r.covered != r.d.state.droppable {
@@ -123,6 +123,15 @@ func (r *Replica) release() {
 			return true
 		})
 	}
+}
+
+// deliverWhenArchived delivers an answer, unless it still has to wait for the bucket.
+func (r *Replica) deliverWhenArchived(w waiter) {
+	if w.archive && !r.archived(&w) {
+		r.archiving = append(r.archiving, w)
+		return
+	}
+	r.deliver(w.answer)
 }
 
 // archived reports whether a written manifest covers the records of an answer. An answer that
@@ -140,7 +149,7 @@ func (r *Replica) releaseConfirmed(at meta.LSN) {
 	}
 	round := r.confirmedRound()
 	for w := r.confirming.first(); w != nil && w.lsn <= at && w.round <= round; w = r.confirming.first() {
-		r.deliver(r.confirming.pop().answer)
+		r.deliverWhenArchived(r.confirming.pop())
 	}
 	if w := r.confirming.first(); w != nil && w.round > r.round && r.round <= round {
 		r.round = w.round

@@ -205,11 +205,6 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, r *AppendRequest, 
 	} else {
 		result, err = s.appendAcknowledged(ctx, prepared.id, &prepared.append)
 	}
-	if result.Duplicate && prepared.append.Note != nil {
-		if err := s.confirmDuplicate(ctx, prepared.id); err != nil {
-			return AppendResult{}, err
-		}
-	}
 	return appendResult(prepared.id, prepared.append.Level, result), err
 }
 

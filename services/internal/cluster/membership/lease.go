@@ -30,6 +30,9 @@ func (r *Registry) Self() catalog.BrokerRow {
 	return row
 }
 
+// Lease returns how long a registration lasts without a renewal.
+func (r *Registry) Lease() time.Duration { return r.opts.Lease }
+
 // CutOff reports whether the broker has failed to renew its lease for as long as the lease lasts.
 func (r *Registry) CutOff() bool { return r.cutOff.Load() }
 

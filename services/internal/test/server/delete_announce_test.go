@@ -1,11 +1,10 @@
 package server_test
 
 import (
+	"context"
 	"net/http"
 	"testing"
 	"time"
-
-	"connectrpc.com/connect"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -20,7 +19,7 @@ type lateMajority struct {
 	prompt, late *nodetest.Node
 }
 
-const reusedStream = "default/chat/ada"
+const reusedStream = "default/ada"
 
 func runLateMajority(t *testing.T, test func(*testing.T, *lateMajority)) {
 	runLateMajorityBy(t, time.Second, test)
@@ -33,20 +32,9 @@ func runLateMajorityBy(t *testing.T, delay time.Duration, test func(*testing.T, 
 		c.Append(f.old, "old")
 		c.Lead(f.late, f.old)
 		c.Advance(10 * time.Second)
-		f.wantWith(f.late, http.MethodPost, firstOfProducer(), "older", http.StatusOK)
+		f.want(f.late, http.MethodPost, "older", http.StatusNoContent)
 		test(t, f)
 	})
-}
-
-// firstOfProducer returns the headers of a producer's first append.
-func firstOfProducer() http.Header {
-	return http.Header{"Producer-Id": {"web"}, "Producer-Epoch": {"0"}, "Producer-Seq": {"0"}}
-}
-
-// want sends a request, checks its status, and returns the body of the response.
-func (f *lateMajority) want(via *nodetest.Node, method, body string, status int) string {
-	f.T.Helper()
-	return f.wantWith(via, method, http.Header{}, body, status)
 }
 
 // wantEverywhere checks the content of the stream through every broker.
@@ -59,9 +47,10 @@ func (f *lateMajority) wantEverywhere(want string) {
 	}
 }
 
-func (f *lateMajority) wantWith(via *nodetest.Node, method string, header http.Header, body string, status int) string {
+// want sends a request, checks its status, and returns the body of the response.
+func (f *lateMajority) want(via *nodetest.Node, method, body string, status int) string {
 	f.T.Helper()
-	header.Set("Content-Type", "text/plain")
+	header := http.Header{"Content-Type": {"text/plain"}}
 	response, answer, err := via.Client.Do(f.Context(), method, "/v1/stream/"+reusedStream, header, []byte(body))
 	f.Must(err)
 	f.Must(response.Body.Close())
@@ -125,7 +114,7 @@ func TestADeleteSucceedsWhileABrokerDoesNotAnswer(t *testing.T) {
 	})
 }
 
-func TestACreationAsksTheBrokersThatHaveNotConfirmedTheDelete(t *testing.T) {
+func TestACreationWaitsForBrokersThatHaveNotConfirmedTheDelete(t *testing.T) {
 	runLateMajorityBy(t, 3*time.Second, func(_ *testing.T, f *lateMajority) {
 		heal := f.prompt.Isolate()
 		f.want(f.prompt, http.MethodDelete, "", http.StatusNoContent)
@@ -136,37 +125,20 @@ func TestACreationAsksTheBrokersThatHaveNotConfirmedTheDelete(t *testing.T) {
 	})
 }
 
-func TestALeaderThatHasMissedADeleteTakesNoAppendForADuplicate(t *testing.T) {
-	for name, appendFirst := range map[string]func(*lateMajority){
-		"HTTP": func(f *lateMajority) { f.wantWith(f.late, http.MethodPost, firstOfProducer(), "new", http.StatusOK) },
-		"API": func(f *lateMajority) {
-			request := &varvev1.AppendRequest{Stream: reusedStream, Writer: &varvev1.Writer{Id: []byte("web")}, Records: []*varvev1.Record{{Value: []byte("new")}}}
-			_, err := f.late.Client.Streams.Append(f.Context(), request)
-			f.Must(err)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runLateMajority(t, func(_ *testing.T, f *lateMajority) {
-				f.prompt.Delete(f.old) // Neither call tells the other brokers.
-				f.prompt.CreateWith(reusedStream, catalog.StreamConfig{ContentType: "text/plain"})
-				appendFirst(f)
-				f.Advance(2 * time.Second)
-				f.wantEverywhere("new")
-			})
-		})
-	}
-}
-
-func TestADuplicateIsAcknowledgedOnlyWithTheCatalog(t *testing.T) {
+func TestACreationOutlastsAQuorumThatIsCutOff(t *testing.T) {
 	runLateMajority(t, func(t *testing.T, f *lateMajority) {
-		request := &varvev1.AppendRequest{Stream: reusedStream, Writer: &varvev1.Writer{Id: []byte("web")}, Records: []*varvev1.Record{{Value: []byte("older")}}}
-		heal := f.late.CutCatalog()
-		_, err := f.late.Client.Streams.Append(f.Context(), request)
-		heal()
-		if connect.CodeOf(err) != connect.CodeUnavailable {
-			t.Fatalf("a duplicate without the catalog = %v, want unavailable", err)
+		defer f.prompt.Isolate()()
+		defer f.Node("b").CutCatalog()()
+		defer f.late.CutCatalog()()
+		f.prompt.Delete(f.old)
+		_, err := f.prompt.Client.Catalog.CreateStream(f.Context(), &varvev1.CreateStreamRequest{Stream: reusedStream})
+		f.Must(err)
+
+		ctx, cancel := context.WithTimeout(f.Context(), 5*time.Second)
+		defer cancel()
+		request := &varvev1.AppendRequest{Stream: reusedStream, Records: []*varvev1.Record{{Value: []byte("new")}}}
+		if answer, err := f.late.Client.Streams.Append(ctx, request); err == nil {
+			t.Errorf("the brokers that are cut off acknowledged an append with {%v}, want a failure", answer)
 		}
-		f.wantWith(f.late, http.MethodPost, firstOfProducer(), "older", http.StatusNoContent)
-		f.Holds(f.old, "old", "older")
 	})
 }
