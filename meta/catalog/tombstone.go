@@ -14,11 +14,16 @@ type Tombstones struct{ c *Catalog }
 
 // Get reads a name's tombstone; Through is 0 when nothing was ever deleted, or when it has been folded.
 func (x Tombstones) Get(ctx context.Context, n meta.StreamName) (meta.Tombstone, error) {
-	if err := n.Validate(); err != nil {
-		return meta.Tombstone{}, err
-	}
-	t, _, _, err := x.read(ctx, n)
+	t, _, _, err := x.GetWithRevisions(ctx, n)
 	return t, err
+}
+
+// GetWithRevisions is [Tombstones.Get]. It also returns the revision that wrote the tombstone, and that of the read.
+func (x Tombstones) GetWithRevisions(ctx context.Context, n meta.StreamName) (t meta.Tombstone, written, read meta.Revision, err error) {
+	if err := n.Validate(); err != nil {
+		return meta.Tombstone{}, 0, 0, err
+	}
+	return x.read(ctx, n)
 }
 
 // read reads a name's tombstone; without one, Through and the revision it

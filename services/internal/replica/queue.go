@@ -156,6 +156,7 @@ func (r *Replica) releaseConfirmed(at meta.LSN) {
 		for i := range r.peers {
 			r.drive(&r.peers[i])
 		}
+		r.releaseConfirmed(at) // If this replica is a majority by now, no confirmation will come.
 	}
 }
 

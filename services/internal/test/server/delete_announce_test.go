@@ -142,3 +142,25 @@ func TestACreationOutlastsAQuorumThatIsCutOff(t *testing.T) {
 		}
 	})
 }
+
+func TestCreationsShareTheirWaitForUnconfirmedBrokers(t *testing.T) {
+	runLateMajority(t, func(t *testing.T, f *lateMajority) {
+		names := []string{"default/x", "default/y", "default/z"}
+		for _, name := range names {
+			f.prompt.Delete(f.prompt.Create(name))
+		}
+		defer f.prompt.Isolate()()
+		create := func(name string, limit time.Duration) error {
+			ctx, cancel := context.WithTimeout(f.Context(), limit)
+			defer cancel()
+			_, err := f.prompt.Client.Catalog.CreateStream(ctx, &varvev1.CreateStreamRequest{Stream: name})
+			return err
+		}
+		f.Must(create(names[0], time.Minute))
+		for _, name := range names[1:] {
+			if err := create(name, time.Second); err != nil {
+				t.Errorf("creating %s after the first wait: %v, want no further wait", name, err)
+			}
+		}
+	})
+}
