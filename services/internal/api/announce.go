@@ -8,7 +8,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
-	"github.com/varve-io/varve/services/internal/cluster/membership"
 )
 
 const (
@@ -62,7 +61,7 @@ func (c *Core) AnnounceDelete(ctx context.Context, n meta.StreamName) {
 // One broker that has not confirmed gets no quorum for the deleted stream, but several may be one. A lease after the
 // delete, running brokers have seen it in the catalog, or have stopped leading because they cannot reach that.
 func (c *Core) AnnounceSuccessor(ctx context.Context, n meta.StreamName) {
-	age := c.Broker.Registry().Lease() + membership.RenewInterval
+	age := c.Broker.Registry().CutOffWithin()
 	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), announceWait)
 	defer cancel()
 	t, written, read, err := c.Catalog.Tombstones().GetWithRevisions(catalog.Recent(asking), n)

@@ -30,8 +30,8 @@ func (r *Registry) Self() catalog.BrokerRow {
 	return row
 }
 
-// Lease returns how long a registration lasts without a renewal.
-func (r *Registry) Lease() time.Duration { return r.opts.Lease }
+// CutOffWithin returns the longest time in which a running broker does not notice that it has lost the catalog.
+func (r *Registry) CutOffWithin() time.Duration { return r.opts.Lease + RenewInterval }
 
 // CutOff reports whether the broker has failed to renew its lease for as long as the lease lasts.
 func (r *Registry) CutOff() bool { return r.cutOff.Load() }
