@@ -3,6 +3,7 @@ package etcdkv_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,6 +34,7 @@ func keepsServing(t *testing.T, s *etcdkv.Store, fault func()) {
 		lease, err = s.Lease(ctx, 4*time.Second)
 		return err
 	})
+	defer keepRenewing(ctx, s, lease)()
 	watches := make([]kvstore.Watch, 20) // Every member gets some.
 	for i := range watches {
 		watches[i] = s.Watch(ctx, "served/", from+1)
@@ -56,6 +58,26 @@ func keepsServing(t *testing.T, s *etcdkv.Store, fault func()) {
 				t.Fatalf("a watch delivered %+v (error: %v), want only %s", got, w.Err(), key)
 			}
 		}
+	}
+}
+
+// keepRenewing renews a lease every second until stop is called. As in a broker, a slow renewal delays no other.
+func keepRenewing(ctx context.Context, s *etcdkv.Store, lease kvstore.LeaseID) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var renewals sync.WaitGroup
+	renewals.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Second):
+				renewals.Go(func() { _ = s.KeepAlive(ctx, lease) }) // The caller's own renewals show whether it is lost.
+			}
+		}
+	})
+	return func() {
+		cancel()
+		renewals.Wait()
 	}
 }
 
