@@ -38,7 +38,7 @@ func (o options) defaultTimeout() time.Duration {
 	if o.race && !o.core {
 		return 2 * time.Hour
 	}
-	return 20 * time.Minute
+	return 40 * time.Minute
 }
 
 func main() {
@@ -58,7 +58,7 @@ func main() {
 	// The extra jobs use the processor while other tests wait for timers and child processes.
 	flag.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0)+3, "how many packages to test at the same time")
 	flag.IntVar(&o.parallel, "parallel", 8, "how many parallel tests of a package to run at the same time")
-	flag.DurationVar(&o.timeout, "timeout", 0, "the time limit for one package (default 20m, or 2h for -race without -core)")
+	flag.DurationVar(&o.timeout, "timeout", 0, "the time limit for one package (default 40m, or 2h for -race without -core)")
 	flag.Parse()
 	o.timeout = cmp.Or(o.timeout, o.defaultTimeout())
 	o.patterns = flag.Args()

@@ -116,10 +116,22 @@ func (r *Report) end(p *Package, e event) *Package {
 	}
 	if p.Outcome == Failed {
 		p.Failed = append(p.Failed, r.cutOff(p.Path)...)
+		p.Output += r.afterPasses(p.Path)
 	}
 	delete(r.open, p.Path)
 	r.Packages = append(r.Packages, *p)
 	return p
+}
+
+// afterPasses returns the output that followed the end of a package's passed tests. The stacks of a timeout
+// are among it, because test2json attributes them to the test that was named last.
+func (r *Report) afterPasses(path string) (output string) {
+	for name, text := range r.Output {
+		if name.Package == path && r.Tests[name] == Passed {
+			output += text
+		}
+	}
+	return output
 }
 
 // cutOff finds a package's tests that began and never ended: one of them took the process

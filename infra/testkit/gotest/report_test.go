@@ -76,3 +76,18 @@ func TestALaterPassDoesNotHideAFailure(t *testing.T) {
 		t.Errorf("%d tests failed with the output %q, want one with its cause", r.Failed(), output)
 	}
 }
+
+func TestTheStacksOfATimeoutAreKept(t *testing.T) {
+	const timedOut = `{"Action":"output","Package":"m/a","Test":"TestStuck","Output":"=== RUN   TestStuck\n"}
+{"Action":"pass","Package":"m/a","Test":"TestQuick"}
+{"Action":"output","Package":"m/a","Test":"TestQuick","Output":"panic: test timed out\n"}
+{"Action":"fail","Package":"m/a"}
+`
+	var r Report
+	if err := r.Parse(strings.NewReader(timedOut)); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.Packages[0].Output; !strings.Contains(got, "panic: test timed out") {
+		t.Errorf("the package's output = %q, want the panic", got)
+	}
+}
