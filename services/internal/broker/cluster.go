@@ -79,6 +79,9 @@ func (h membershipHost) BrokersChanged() { job.Notify(h.b.placer.wake) }
 
 func (h membershipHost) LeaseLost() { h.b.placer.resignAll() }
 
+// Running lets the cache of streams notice a pause of the process.
+func (h membershipHost) Running() { h.b.streams.NoteRunning() }
+
 // Reconnected has messages retransmitted on the next tick, without waiting for the backoff.
 func (h membershipHost) Reconnected() { h.b.outbox.hurry.Store(true) }
 

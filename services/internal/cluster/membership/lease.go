@@ -122,6 +122,7 @@ func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) erro
 				r.cutOff.Store(false)
 			}
 		case <-due.C:
+			r.opts.Host.Running()
 			if inFlight < 2*int(r.opts.Lease/RenewInterval) {
 				inFlight++
 				tasks.Go(renew)

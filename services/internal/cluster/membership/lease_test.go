@@ -37,6 +37,7 @@ type leaseHost struct {
 }
 
 func (h *leaseHost) LeaseLost()    { h.losses.Add(1) }
+func (*leaseHost) Running()        {}
 func (*leaseHost) BrokersChanged() {}
 
 func TestSlowRenewalsCountWhileTheLeaseLasts(t *testing.T) {

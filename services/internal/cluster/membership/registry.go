@@ -27,6 +27,8 @@ type Host interface {
 	BrokersChanged()
 	// LeaseLost is called when the lease has expired, or could not be renewed for as long as it lasts.
 	LeaseLost()
+	// Running is called every [RenewInterval] while the broker has a lease. It must not block.
+	Running()
 	// Reconnected is called when a broker that was unreachable is reachable again.
 	Reconnected()
 	// Isolated is called once a second while at least two registered brokers have been

@@ -60,6 +60,7 @@ type Cache struct {
 	nameChanges [growthSlots]atomic.Int64  // The revisions of the last creations or deletes.
 	signals     [growthSlots]atomic.Pointer[signal]
 	outage      atomic.Pointer[time.Time] // Until when [Cache.GetHeld] does not ask the catalog.
+	pauses      pauseDetector
 
 	groupRules *ttlcache.Cache[string, groupRule] // By namespace.
 }
@@ -86,6 +87,9 @@ func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.
 }
 
 func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stream {
+	if c.pauses.wasPaused() { // A request may come before the owner's next call.
+		c.NoteRunning()
+	}
 	if s, ok := c.rows.Get(name); ok && !c.MayHaveGrown(s) && (incarnation == 0 || s.Incarnation == incarnation) {
 		return s
 	}
