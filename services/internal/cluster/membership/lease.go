@@ -93,6 +93,7 @@ func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) erro
 		tasks.Go(func() { r.runDuty(ctx, session) })
 	}
 	r.cutOff.Store(false)
+	r.opts.Host.Running()
 	results := make(chan error)
 	renew := func() {
 		renewing, done := context.WithTimeout(ctx, r.opts.Lease)

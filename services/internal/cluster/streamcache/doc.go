@@ -7,7 +7,7 @@
 //     takes effect. The identity of a stream does not depend on it: the shards of a deleted
 //     stream are closed at once, and a broker reads a shard's row before it leads the shard.
 //   - Rows are usually current sooner: the broker watches the catalog and calls [Cache.Changed].
-//   - No row is used after a pause of the process; see [Cache.NoteRunning].
+//   - A pause of the process outdates the cached rows; see [Cache.NoteRunning].
 //   - Only [Cache.GetHeld] returns an older row, and only while the catalog does not answer.
 //   - A caller that names an incarnation never gets another one.
 //

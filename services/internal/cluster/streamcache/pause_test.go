@@ -1,6 +1,7 @@
 package streamcache
 
 import (
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,4 +38,21 @@ func TestARowIsReadAgainAfterAPause(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestARowThatWasReadDuringAPauseIsNotServedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, Options{AutoCreate: true})
+		f.NoteRunning()
+		f.create(catalog.StreamConfig{})
+		f.kv.afterGet = sync.OnceFunc(func() {
+			time.Sleep(2 * time.Second)
+			f.NoteRunning()
+		})
+		f.get(0)
+		f.get(0)
+		if f.loads != 2 {
+			t.Errorf("%d loads, want 2", f.loads)
+		}
+	})
 }
