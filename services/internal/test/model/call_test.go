@@ -3,6 +3,7 @@ package model
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -176,7 +177,8 @@ func ask[R kmsg.Response](r *run, request kmsg.Request, code func(R) int16, refu
 			kafka.CodeUnknownTopicOrPartition, kafka.CodeKafkaStorageError,
 			kafka.CodeOffsetNotAvailable, kafka.CodeNotCoordinator, kafka.CodeCoordinatorNotAvailable, kafka.CodeCoordinatorLoadInProgress:
 		default:
-			fail(name+" is refused: %+v", response)
+			text, _ := json.Marshal(response) // Unlike %v, it shows the error's message and not its address.
+			fail(name+" is refused: %s", text)
 		}
 		return fmt.Errorf("%+v", response)
 	})

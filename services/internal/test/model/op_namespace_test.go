@@ -28,6 +28,7 @@ func (r *run) setNamespace(name string, n namespace) {
 	r.say("set namespace %s to %v, create on append: %t, TTL %v", name, n.defaults, n.createOnAppend, n.ttl)
 	call[v1.UpdateNamespaceResponse](r, &v1.UpdateNamespaceRequest{
 		Namespace: name, Settings: &v1.NamespaceSettings{CreateOnAppend: &n.createOnAppend, Streams: n.defaults.proto(), DefaultTtl: durationpb.New(n.ttl)},
+		Confirm: r.fault != nil, // See setStream.
 	})
 	r.namespaces[name] = n
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 // settingsDelay is longer than the second within which a changed limit holds on every broker.
@@ -63,18 +64,21 @@ func (r *run) updateStream() {
 
 func (r *run) setStream(s *stream, to settings) {
 	r.say("set %s to %v", s.name, to)
-	call[v1.UpdateStreamResponse](r, &v1.UpdateStreamRequest{Stream: s.name, Settings: to.proto()})
+	// While a leader is away, the cluster cannot count what a change deletes, and asks for a confirmation.
+	call[v1.UpdateStreamResponse](r, &v1.UpdateStreamRequest{Stream: s.name, Settings: to.proto(), Confirm: r.fault != nil})
 	s.settings = to
 	if to.ackArchive {
 		time.Sleep(settingsDelay)
 	}
 }
 
-func (r *run) setTopicConfig(s *stream, name, value string) {
-	ask(r, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+// setTopicConfig returns 0, or one of the refusals.
+func (r *run) setTopicConfig(s *stream, name, value string, refusals ...int16) int16 {
+	_, code := ask(r, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.topic(),
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
-	}}}, func(a *kmsg.IncrementalAlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
+	}}}, func(a *kmsg.IncrementalAlterConfigsResponse) int16 { return a.Resources[0].ErrorCode }, refusals...)
+	return code
 }
 
 func isTopic(s *stream) bool { return isLog(s) && s.namespace() == "default" }
@@ -93,7 +97,12 @@ func (r *run) compactForAWhile() {
 	if mayGrow(s) && r.oneIn(3) {
 		r.grow(s, len(s.shards)+1, viaKafka)
 	}
-	r.setTopicConfig(s, "cleanup.policy", "delete")
+	r.heal() // Retention may apply again, which is refused until each leader can count what that deletes.
+	within(patience, func() {
+		if r.setTopicConfig(s, "cleanup.policy", "delete", kafka.CodePolicyViolation) != 0 {
+			notYet("the end of the compaction of %s is refused", s.name)
+		}
+	})
 	r.spread(s)
 }
 
