@@ -35,8 +35,12 @@ func (r *run) commitPosition() {
 		return
 	}
 	if current := sh.positions[group]; offset != current {
+		wrong := oneOf(r, current+1, current^1)
+		if wrong < min(current, sh.tail()) && sh.records[wrong] == "" { // A trim may have moved the group from there.
+			wrong = current + 1
+		}
 		expect[v1.CommitPositionsResponse](r, &v1.CommitPositionsRequest{Stream: s.name, Group: group, Rewind: true, Commits: []*v1.PositionCommit{
-			{Shard: number, Position: &v1.PositionCommit_Offset{Offset: offset}, Expected: new(oneOf(r, current+1, current^1))},
+			{Shard: number, Position: &v1.PositionCommit_Offset{Offset: offset}, Expected: &wrong},
 		}}, v1.Reason_REASON_CONDITION_FAILED)
 	}
 	r.commit(s, group, number, offset, rewind)
