@@ -16,8 +16,8 @@ import (
 // This file applies the purge of a source to the queues of its feeds.
 
 const (
-	// announceWait is how long a purge waits for the other brokers. It outlasts the registration of one that has failed.
-	announceWait = 20 * time.Second
+	// announceWait is how long a purge waits for the other brokers, beyond the lease of one that has failed.
+	announceWait = 15 * time.Second
 	// One attempt to tell them may take announceAttempt, and is followed by announcePause.
 	announceAttempt, announcePause = 2 * time.Second, 250 * time.Millisecond
 	// eraseWait is how long a purge waits for the erasure of dead letters.
@@ -58,7 +58,7 @@ func (c Service) PurgeCopies(ctx context.Context, purged []meta.Tombstone, feeds
 // announce tells all registered brokers of purges. Any other learns of them when it reaches the catalog again.
 func (c *state) announce(ctx context.Context, purged []meta.Tombstone) error {
 	c.broker.Purges().Add(purged...)
-	ctx, cancel := context.WithTimeout(ctx, announceWait)
+	ctx, cancel := context.WithTimeout(ctx, c.broker.Registry().CutOffWithin()+announceWait)
 	defer cancel()
 	brokers := c.broker.Registry().All()
 	_, err := api.InParallel(len(brokers), func(i int) (struct{}, error) {
@@ -68,10 +68,14 @@ func (c *state) announce(ctx context.Context, purged []meta.Tombstone) error {
 }
 
 // announceTo tries until a broker has answered or is no longer registered, or ctx ends.
+//
+// If either broker is demoted for its network, both stay registered, and no answer may come for as long as the fault
+// lasts. The other then gets the time of a lease, in which it sees the purge in the catalog or loses its registration.
 func (c *state) announceTo(ctx context.Context, id meta.BrokerID, purged []meta.Tombstone) error {
 	if id == c.core.Self().Broker {
 		return nil
 	}
+	leaseEnds := time.Now().Add(c.broker.Registry().CutOffWithin())
 	for {
 		attempt, cancel := context.WithTimeout(ctx, announceAttempt)
 		hop := c.core.HopTo(c.core.BrokerCaller(), id)
@@ -80,7 +84,12 @@ func (c *state) announceTo(ctx context.Context, id meta.BrokerID, purged []meta.
 		if err == nil {
 			return nil
 		}
-		if _, registered := c.broker.Registry().Find(id); !registered {
+		row, registered := c.broker.Registry().Find(id)
+		if !registered {
+			return nil
+		}
+		separated := c.broker.Fitness().Of(row).HasNetworkFault() || c.broker.Fitness().Own().HasNetworkFault()
+		if separated && time.Now().After(leaseEnds) {
 			return nil
 		}
 		if c.core.Pause(ctx, announcePause) != nil {

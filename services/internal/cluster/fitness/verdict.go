@@ -70,6 +70,9 @@ func (v Verdict) Of(id meta.BrokerID, boot meta.BootNonce) Standing {
 // Unreachable reports whether most other brokers cannot exchange calls with the broker.
 func (s Standing) Unreachable() bool { return s.Part == Network && s.State == Failing }
 
+// HasNetworkFault reports whether the broker is demoted for its links to other brokers.
+func (s Standing) HasNetworkFault() bool { return s.Demoted() && s.Part == Network }
+
 // SplitsOff reports whether most members of a shard are unreachable. They may still reach each other,
 // while a leader among the rest would have no quorum.
 func (v Verdict) SplitsOff(members []meta.Member) bool {
