@@ -49,9 +49,9 @@ func groupSample() sample {
 		views:    []string{"group describe @/events left"},
 		verify: action{then: func(ctx context.Context, c cli, d *dataset) error {
 			if d.restored {
-				return c.expect(ctx, d.expand("group describe @/held -> 0 members, 1 stream, lag 0"))
+				return c.expect(ctx, d.expand("eventually group describe @/held -> 0 members, 1 stream, lag 0"))
 			}
-			return c.expect(ctx, d.expand("group describe @/held -> 1 member, 1 stream, lag 0"))
+			return c.expect(ctx, d.expand("eventually group describe @/held -> 1 member, 1 stream, lag 0"))
 		}},
 		resume: lines(`consume @/events --group left -n 1 -> ^e2\n$`),
 	}
