@@ -89,7 +89,7 @@ func (c *components) build(b *Broker) {
 	})
 	c.expiryClock.Guard = c.wallClock
 	c.expiryClock.held.Store(o.Store.Ownership().Generation() > 1) // until the catalog has been read
-	c.purges = feed.NewPurges(o.Catalog, c.wallClock.LikelyTime)
+	c.purges = feed.NewPurges(o.Catalog, c.wallClock.LikelyTime, c.registry.RegisteredSince)
 	c.cursors = reader.New(reader.Options{
 		Host: readerHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Buffers: &b.buffers, Logger: o.Logger, Metrics: b.events.metrics,
 		Purges: b.purgesFor,

@@ -60,6 +60,9 @@ func (c *state) announce(ctx context.Context, purged []meta.Tombstone) error {
 	c.broker.Purges().Add(purged...)
 	ctx, cancel := context.WithTimeout(ctx, c.broker.Registry().CutOffWithin()+announceWait)
 	defer cancel()
+	if err := c.broker.Registry().Refresh(ctx); err != nil { // A broker may just have registered again.
+		return meta.Errorf(meta.ErrUnavailable, "the purge is recorded, but the other brokers have not been told: repeat the purge: %v", err)
+	}
 	brokers := c.broker.Registry().All()
 	_, err := api.InParallel(len(brokers), func(i int) (struct{}, error) {
 		return struct{}{}, c.announceTo(ctx, brokers[i].ID, purged)

@@ -452,9 +452,9 @@ func (c *fetch) fail(i int, err error) {
 	c.slots[i].done, c.urgent = true, true
 }
 
-// purgedMeanwhile reports whether a feed's source was purged while the fetch waited with the shard's first batches.
+// purgedMeanwhile reports whether a feed's source may have been purged while the fetch waited with the shard's first batches.
 func (slot *fetchSlot) purgedMeanwhile() bool {
-	return slot.feed != nil && slot.feed.Version() != slot.purges
+	return slot.feed != nil && (slot.feed.Version() != slot.purges || !slot.feed.Confirmed())
 }
 
 var errLocating = meta.Errorf(meta.ErrUnavailable, "the shard's leader is not known yet: try again")

@@ -47,7 +47,12 @@ func (r *Registry) register(ctx context.Context) (*catalog.Session, error) {
 		return nil, meta.Errorf(meta.ErrForeign, "the catalog now belongs to cluster %s, and this broker to cluster %s: check --catalog-endpoints; only if the cluster was restored, move %s aside and start the broker with an empty data directory",
 			cluster.ID, r.opts.Cluster, r.opts.Dir)
 	}
-	return r.opts.Catalog.Brokers().Register(ctx, r.Self(), r.opts.Lease)
+	began := time.Now()
+	session, err := r.opts.Catalog.Brokers().Register(ctx, r.Self(), r.opts.Lease)
+	if err == nil {
+		r.tenure.begin(began.Add(r.opts.Lease))
+	}
+	return session, err
 }
 
 // stayRegistered registers the broker again whenever its lease has expired. It returns an
@@ -155,6 +160,7 @@ func (r *Registry) renew(ctx context.Context, session *catalog.Session) error {
 	if err := session.Renew(ctx); err != nil {
 		return err
 	}
+	r.tenure.extend(began.Add(r.opts.Lease))
 	r.opts.Measured(time.Since(began), nil)
 	return nil
 }

@@ -65,6 +65,7 @@ type Registry struct {
 	opts     Options
 	draining atomic.Bool // the broker was told to drain since it started
 	cutOff   atomic.Bool
+	tenure   tenure
 
 	reads    atomic.Uint64 // numbers the reads of the list as they begin
 	applying sync.Mutex    // held while the result of a read takes effect

@@ -17,6 +17,9 @@ import (
 	"github.com/varve-io/varve/services/internal/base/job"
 )
 
+// [Purges.Confirm] waits for confirmWait, so that a client soon tries another broker, and looks every confirmPoll.
+const confirmWait, confirmPoll = 3 * time.Second, 50 * time.Millisecond
+
 // Purges is a broker's copy of the purges that the catalog records. It implements [queue.Feed] and [reader.Purges],
 // and is safe for concurrent use. It reads nothing until the broker knows of a feed.
 type Purges struct {
@@ -26,6 +29,10 @@ type Purges struct {
 	used    chan struct{} // Closed by use.
 	loaded  chan struct{} // Closed after the first read.
 	version atomic.Uint64 // See [Purges.Version].
+
+	registeredSince func(time.Time) bool
+	lastRead        atomic.Pointer[time.Time]          // When a read of the whole list began that has succeeded.
+	endWatch        atomic.Pointer[context.CancelFunc] // It makes [Purges.Run] read the whole list again.
 
 	mu     sync.RWMutex
 	byName purgeList
@@ -50,9 +57,10 @@ func (l purgeList) hides(copied *batch.View) bool {
 	return meta.Incarnation(incarnation) <= last.through
 }
 
-// NewPurges returns an empty list. The caller runs it.
-func NewPurges(cat *catalog.Catalog, now func() meta.Micros) *Purges {
-	p := &Purges{catalog: cat, now: now, used: make(chan struct{}), loaded: make(chan struct{}), byName: purgeList{}}
+// NewPurges returns an empty list. The caller runs it. RegisteredSince reports whether the broker has been
+// registered from a time on without a break.
+func NewPurges(cat *catalog.Catalog, now func() meta.Micros, registeredSince func(time.Time) bool) *Purges {
+	p := &Purges{catalog: cat, now: now, registeredSince: registeredSince, used: make(chan struct{}), loaded: make(chan struct{}), byName: purgeList{}}
 	p.use = sync.OnceFunc(func() { close(p.used) })
 	return p
 }
@@ -77,20 +85,45 @@ func (p *Purges) Run(ctx context.Context) error {
 	return job.Periodic{
 		Name: job.Feeds, Spacing: time.Second, Retry: job.Constant(time.Second),
 		Pass: func(ctx context.Context) error {
+			began := time.Now()
 			purged, revision, err := p.catalog.PurgedNames().List(ctx, "")
 			if err != nil {
 				return err
 			}
 			p.Add(purged...)
+			p.lastRead.Store(&began)
 			at = revision
 			markLoaded()
 			return nil
 		},
 		Await: func(ctx context.Context) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			p.endWatch.Store(&cancel)
 			_ = p.catalog.PurgedNames().Watch(ctx, at, p.changed) // The next pass reads all again, and reports a lasting failure.
 			return nil
 		},
 	}.Run(ctx)
+}
+
+// Confirmed reports whether the list has every purge that has returned. A purge waits only for the registered
+// brokers, so that is unknown if this broker's registration may have expired since the list was last read.
+func (p *Purges) Confirmed() bool {
+	last := p.lastRead.Load()
+	return last != nil && p.registeredSince(*last)
+}
+
+// Confirm has the list read again until it is [Purges.Confirmed], or fails after a short time.
+func (p *Purges) Confirm(ctx context.Context) error {
+	for waited := time.Duration(0); !p.Confirmed(); waited += confirmPoll {
+		if end := p.endWatch.Load(); end != nil {
+			(*end)()
+		}
+		if waited >= confirmWait || !job.Sleep(ctx, confirmPoll) {
+			return meta.Errorf(meta.ErrUnavailable, "this broker has lost the catalog, and may have missed the purge of a feed's source: try again")
+		}
+	}
+	return nil
 }
 
 // Await returns when the list has been read.

@@ -43,7 +43,7 @@ type exporter struct {
 
 func newExporter(plan *Plan) (*exporter, error) {
 	x := &exporter{Plan: plan, files: map[string]io.Writer{}, counts: map[string]uint64{}, feeds: map[meta.ShardID]bool{}}
-	x.purges = feed.NewPurges(nil, func() meta.Micros { return 0 }) // It is never run, so it needs no catalog.
+	x.purges = feed.NewPurges(nil, func() meta.Micros { return 0 }, nil) // It is never run, so it needs no catalog.
 	x.purges.Add(plan.Purged...)
 	return x, plan.EachFeed(func(name meta.StreamName, incarnation meta.Incarnation) {
 		x.feeds[meta.ShardID{Stream: name, Incarnation: incarnation}] = true

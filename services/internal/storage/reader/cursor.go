@@ -134,6 +134,9 @@ func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, run b
 	if err != nil {
 		return p, err
 	}
+	if err := c.filter.load(ctx, c.service, c.id); err != nil { // The read may have taken longer than a lease.
+		return Page{}, err
+	}
 	err = c.filter.apply(&c.service.codec, &p, from, run)
 	return p, err
 }

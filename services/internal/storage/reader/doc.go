@@ -33,7 +33,8 @@
 //   - A page holds only committed batches, in order. Its only gaps are aborted records, purged copies, and
 //     records that compaction has removed. It ends before the first record of an open transaction.
 //   - A page of a feed has no copy from a stream whose purge this broker knew of when the page was read. While
-//     any purge is recorded, the blocks of a feed's segments are not given out.
+//     any purge is recorded, the blocks of a feed's segments are not given out. A broker whose registration may
+//     have expired returns no page of a feed until it has read the purges again.
 //   - A detached cursor may see an older state than the leader: it lacks the records that are not
 //     archived yet, and it notices a delete up to five seconds late. It learns of a trim that is not
 //     archived only through [Cursor.RaiseStart].

@@ -62,7 +62,7 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 	read := s.bytes.WithLabelValues("bucket")
 	return span.Segment.Size, func(yield func([]byte, error) bool) {
 		for part, err := range s.opts.Store.Blocks(ctx, span) {
-			if filter.version() != 0 {
+			if filter.version() != 0 || !filter.confirmed() {
 				yield(nil, errBlocksHidden(key.Shard))
 				return
 			}

@@ -179,6 +179,7 @@ func (p *Passive) noteAsleep(row catalog.ShardRow, changes uint64) {
 // the shard, which postpones its hibernation.
 func (p *Passive) Head() (Head, Freshness) {
 	switch h := p.asleep; {
+	case !p.filter.confirmed():
 	case p.leader != nil:
 		if st := p.leader.shard.Use(); st.Err == nil && (p.leader.shard.Serving() || p.leader.followerCurrent()) {
 			return headOf(&st), Current
@@ -287,6 +288,9 @@ func (p *Passive) readAsleep(ctx context.Context, from meta.Offset, maxBytes int
 		err = page.hide(from, stable, transactions, false, p.service.Chunks(ctx, p.id))
 	}
 	p.service.count(&page)
+	if err == nil {
+		err = p.filter.load(ctx, p.service, p.id)
+	}
 	if err == nil {
 		err = p.HideNewlyPurged(&page, from)
 	}

@@ -18,8 +18,12 @@ import (
 // maxLastWindow bounds the offsets of which [Cursor.FindLast] keeps the ranges in memory.
 const maxLastWindow = 1 << 16
 
-// Purges is the list of purged streams. Its methods do not block.
+// Purges is the list of purged streams. Only Confirm blocks.
 type Purges interface {
+	// Confirmed reports whether the list is known to have every purge that has returned.
+	Confirmed() bool
+	// Confirm waits briefly for that, and fails otherwise.
+	Confirm(context.Context) error
 	// Version is 0 while the list is empty. It changes whenever the list grows.
 	Version() uint64
 	// Hides reports whether a record of a feed is a copy from a purged stream.
@@ -32,18 +36,23 @@ type purgeFilter struct {
 	purges Purges // It is nil unless the shard belongs to a feed.
 }
 
-// load finds out whether the shard belongs to a feed, unless that is known.
+// load finds out whether the shard belongs to a feed, unless that is known, and confirms the list of a feed.
 func (f *purgeFilter) load(ctx context.Context, s *Service, id meta.ShardID) error {
-	if f.known || s.opts.Purges == nil {
+	if !f.known && s.opts.Purges != nil {
+		purges, err := s.opts.Purges(ctx, id)
+		if err != nil {
+			return err
+		}
+		*f = purgeFilter{known: true, purges: purges}
+	}
+	if f.purges == nil {
 		return nil
 	}
-	purges, err := s.opts.Purges(ctx, id)
-	if err != nil {
-		return err
-	}
-	*f = purgeFilter{known: true, purges: purges}
-	return nil
+	return f.purges.Confirm(ctx)
 }
+
+// confirmed reports whether load would not wait. The filter must have been loaded.
+func (f *purgeFilter) confirmed() bool { return f.purges == nil || f.purges.Confirmed() }
 
 // version returns 0 if nothing can be hidden.
 func (f *purgeFilter) version() uint64 {
