@@ -100,6 +100,9 @@ func test(ctx context.Context, o options) (bool, error) {
 		return false, err
 	}
 	fmt.Printf("built the tests of %d packages in %v\n", len(packages), time.Since(start).Round(time.Second))
+	if packages, err = halve(packages, o); err != nil {
+		return false, err
+	}
 	results, err := runAll(ctx, packages, o)
 	summary, ok := summarize(results, o.seed, time.Since(start))
 	fmt.Print(summary)

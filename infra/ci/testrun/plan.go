@@ -65,6 +65,28 @@ func oneProcessor(p pkg) bool {
 	return slices.Contains(p.testDeps, "testing/synctest") && p.name() != commandLine
 }
 
+// halved is the package that runs as two processes under the race detector. On its one processor, it would
+// take longer than all other packages of the core together.
+const halved = "services/internal/broker"
+
+// halve replaces that package with two copies, each of which runs every second test.
+func halve(packages []pkg, o options) ([]pkg, error) {
+	at := slices.IndexFunc(packages, func(p pkg) bool { return p.name() == halved })
+	if at < 0 || !o.race || o.run != "" || o.tags != "" {
+		return packages, nil
+	}
+	p := packages[at]
+	names, err := testsIn(p.Dir, slices.Concat(p.TestGoFiles, p.XTestGoFiles))
+	if err != nil {
+		return nil, err
+	}
+	halves := []pkg{p, p}
+	for i, name := range names {
+		halves[i%2].only = append(halves[i%2].only, name)
+	}
+	return slices.Concat(packages[:at], halves, packages[at+1:]), nil
+}
+
 // plan selects the packages of a run and puts them in order.
 func plan(packages []pkg, o options) []pkg {
 	selected := slices.DeleteFunc(slices.Clone(packages), func(p pkg) bool {

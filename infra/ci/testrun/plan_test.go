@@ -13,6 +13,24 @@ import (
 	"github.com/varve-io/varve/infra/testkit/gotest"
 )
 
+func TestTheHalvesOfAPackageRunEachTestOnce(t *testing.T) {
+	p := pkg{ImportPath: module + "/" + halved, Dir: t.TempDir(), TestGoFiles: []string{"a_test.go"}}
+	source := "package a\nfunc TestA() {}\nfunc TestB() {}\nfunc FuzzC() {}\n"
+	if err := os.WriteFile(filepath.Join(p.Dir, "a_test.go"), []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for want, o := range map[string]options{"TestA FuzzC;TestB;": {race: true}, ";": {race: true, run: "TestA"}} {
+		jobs, err := halve([]pkg{p}, o)
+		got := ""
+		for _, job := range jobs {
+			got += strings.Join(job.only, " ") + ";"
+		}
+		if got != want || err != nil {
+			t.Errorf("with -run=%s the jobs select %q with the error %v, want %q", o.run, got, err, want)
+		}
+	}
+}
+
 func TestPlan(t *testing.T) {
 	tested := func(name string, imports ...string) pkg {
 		return pkg{ImportPath: module + "/" + name, TestGoFiles: []string{"a_test.go"}, TestImports: imports}
