@@ -37,7 +37,7 @@
 //	          the examples of the release's manual work with this tree's server, commands and SDKs,
 //	          after the steps of the changelog that exceptions.go lists
 //
-// -quick leaves out pages, and runs full-stop and waiting only for 0.4.0.
+// -quick checks only 0.5.0, so it builds no other release.
 //
 // Several checks run at a time, and each prints one line. If any fails, the exit code is 1 and
 // the logs are kept. The source, binaries and SDKs of each release are kept in the user's

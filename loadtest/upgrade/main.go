@@ -21,12 +21,10 @@ import (
 
 // A step is one check. It keeps its files in dir.
 type step struct {
-	name      string
-	run       func(ctx context.Context, b builds, dir string) error
-	long      bool   // -quick leaves it out.
-	quickFrom int    // -quick leaves it out for the releases below this format level.
-	from, to  int    // The format levels of the releases that it applies to. 0 is no limit.
-	feature   string // A feature that it covers in place of a sample.
+	name     string
+	run      func(ctx context.Context, b builds, dir string) error
+	from, to int    // The format levels of the releases that it applies to. 0 is no limit.
+	feature  string // A feature that it covers in place of a sample.
 }
 
 func allSteps() []step {
@@ -41,9 +39,9 @@ func allSteps() []step {
 		{name: "mixed-group", run: checkMixedGroup, from: 4, feature: "mixed-groups"},
 		{name: "paged", run: checkPagedCatalog, from: 5, feature: "paged-catalog"},
 		{name: "golden", run: checkGolden},
-		{name: "full-stop", run: checkFullStop, to: baselineLevel - 1, quickFrom: baselineLevel - 1},
-		{name: "waiting", run: checkWaiting, to: baselineLevel - 1, quickFrom: baselineLevel - 1},
-		{name: "pages", run: checkPages, from: 4, to: 4, long: true},
+		{name: "full-stop", run: checkFullStop, to: baselineLevel - 1},
+		{name: "waiting", run: checkWaiting, to: baselineLevel - 1},
+		{name: "pages", run: checkPages, from: 4, to: 4},
 		{name: "rolling", run: checkRolling, from: baselineLevel, feature: "versioned-peers"},
 		{name: "python", run: checkPython, from: baselineLevel},
 		{name: "typescript", run: checkTypeScript, from: baselineLevel},
@@ -71,7 +69,7 @@ func main() {
 	only := flag.String("only", "", "checks to run, separated by commas (default: all)")
 	commit := flag.String("release", "", "the beginning of the commit of the release to check (default: all)")
 	dir := flag.String("dir", ".stack/upgrade", "where data and logs are kept while it runs, and after a failure")
-	quick := flag.Bool("quick", false, "leave out the check pages, and upgrade three brokers only from the last two releases")
+	quick := flag.Bool("quick", false, "check only the last release")
 	jobs := flag.Int("jobs", checksPerProcessor*runtime.GOMAXPROCS(0), "how many checks run at a time")
 	flag.Parse()
 	plans, err := choose(gotest.Releases(), *commit, *only, *quick)
@@ -101,8 +99,7 @@ func choose(releases []gotest.Released, commit, only string, quick bool) ([]plan
 		steps := slices.DeleteFunc(allSteps(), func(s step) bool {
 			applies := r.Level >= s.from && (s.to == 0 || r.Level <= s.to)
 			named := only == "" || slices.Contains(names, s.name)
-			slow := s.long || r.Level < s.quickFrom
-			return !applies || !named || quick && slow
+			return !applies || !named || quick && r.Level < baselineLevel
 		})
 		if len(steps) > 0 && strings.HasPrefix(r.Commit, commit) {
 			plans = append(plans, plan{r, steps})

@@ -15,9 +15,9 @@ func TestFlagsSelectChecks(t *testing.T) {
 		want         []string // Nil stands for an error.
 	}{
 		{"", "rolling,full-stop,pages", false, []string{"c/rolling", "b/full-stop", "b/pages", "a/full-stop"}},
-		{"", "rolling,full-stop,pages", true, []string{"c/rolling", "b/full-stop"}},
-		{"", "open,manual-sh", true, []string{"c/open", "c/manual-sh", "b/open", "a/open"}},
-		{"a", "", true, []string{"a/open", "a/restore", "a/settings", "a/golden"}},
+		{"", "rolling,full-stop,pages", true, []string{"c/rolling"}},
+		{"", "open,manual-sh", true, []string{"c/open", "c/manual-sh"}},
+		{"a", "", false, []string{"a/open", "a/restore", "a/settings", "a/golden"}},
 		{"a", "python", false, nil},
 		{"unknown", "", false, nil},
 		{"", "open,unknown", false, nil},

@@ -37,7 +37,7 @@ func runCI(t *testing.T, script string, args ...string) (string, error) {
 
 func TestCIReportsEveryFailedStage(t *testing.T) {
 	out, err := runCI(t, `[ "$1" != check ] && [ "$1" != test-model ]`)
-	want := regexp.MustCompile(`\n\nok .* deps .*\nFAIL .* check\nok .* test\nok .* test-race .*\nFAIL .* test-model\n` +
+	want := regexp.MustCompile(`\n\nok .* deps .*\nFAIL .* check\nok .* test\nok .* test-race .*\nFAIL .* test-model .*\n` +
 		`ok .* test-cost\nok .* test-minio\nok .* test-upgrade .*\nok .* test-clients\n.* 2 failed\n$`)
 	if err == nil || !want.MatchString(out) {
 		t.Errorf(".ci/run ended with the error %v, want a failure and a summary that matches %s:\n%s", err, want, out)
