@@ -17,7 +17,7 @@ func TestFlagsSelectChecks(t *testing.T) {
 		{"", "rolling,full-stop,pages", false, []string{"c/rolling", "b/full-stop", "b/pages", "a/full-stop"}},
 		{"", "rolling,full-stop,pages", true, []string{"c/rolling"}},
 		{"", "open,manual-sh", true, []string{"c/open", "c/manual-sh"}},
-		{"a", "", false, []string{"a/open", "a/restore", "a/settings", "a/golden"}},
+		{"a", "", false, []string{"a/open", "a/restore", "a/settings", "a/golden", "a/full-stop", "a/waiting"}},
 		{"a", "python", false, nil},
 		{"unknown", "", false, nil},
 		{"", "open,unknown", false, nil},
