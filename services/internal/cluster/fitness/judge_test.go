@@ -98,6 +98,8 @@ func TestJudge(t *testing.T) {
 		want string
 	}{
 		{"sound", sound("abc"), ""},
+		{"the links of an isolated broker return one by one", sound("abc").was("a", Failing, Network).
+			links("a", "b", Condition{Working: interval}).links("a", "c", failed), "a network failing"},
 		{"one fails", sound("abc").with("b", Bucket, failed), "b bucket failing"},
 		{"one lost probe", sound("abc").with("b", Bucket, Condition{Failing: probeTimeout + interval}), ""},
 		{"two fail", sound("abc").with("ab", Bucket, failed), "a bucket failing, b bucket failing"},

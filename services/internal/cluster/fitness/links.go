@@ -67,7 +67,10 @@ func (e Evidence) hasAlternative(from, to meta.BrokerID) bool {
 		if third == from || third == to {
 			continue
 		}
-		if e.link(third, from).succeeds() && e.link(third, to).succeeds() {
+		// The links of an isolated broker return one by one, and the last is no fault of its other end.
+		out, reported := e.Reports[from].Links[third]
+		steady := !reported || out.Condition.succeeds()
+		if steady && e.link(third, from).succeeds() && e.link(third, to).succeeds() {
 			return true
 		}
 		if _, reports := e.Reports[third]; reports || !e.link(from, third).succeeds() {
