@@ -74,6 +74,7 @@ func (c *state) announce(ctx context.Context, purged []meta.Tombstone) error {
 //
 // If either broker is demoted for its network, both stay registered, and no answer may come for as long as the fault
 // lasts. The other then gets the time of a lease, in which it sees the purge in the catalog or loses its registration.
+// That assumes that the watch of a broker that renews its lease lags by less than a lease.
 func (c *state) announceTo(ctx context.Context, id meta.BrokerID, purged []meta.Tombstone) error {
 	if id == c.core.Self().Broker {
 		return nil

@@ -51,7 +51,7 @@ func (f *purgeFilter) load(ctx context.Context, s *Service, id meta.ShardID) err
 	return f.purges.Confirm(ctx)
 }
 
-// confirmed reports whether load would not wait. The filter must have been loaded.
+// confirmed is false only for a loaded feed whose list of purges may be incomplete.
 func (f *purgeFilter) confirmed() bool { return f.purges == nil || f.purges.Confirmed() }
 
 // version returns 0 if nothing can be hidden.
